@@ -65,7 +65,9 @@ def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
 def test_a_correct_service_that_stops_at_a_refusal_gets_no_finding(tmp_path):
     found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
     assert (found.findings, found.code) == ([], 1), found.output
-    assert re.search("(?s)not judged: the input of the missing output.*it judged no run", found.output)
+    assert re.search(
+        "(?s)not judged: the run ended before the service had written.*it judged no run", found.output
+    )
 
 
 def check_found(directory, language, service, kinds):

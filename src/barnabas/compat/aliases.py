@@ -531,6 +531,8 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.exploration": "comparison consumer_rules links logins output_rules safety",
     },
     "exploration.observing.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
+    "exploration.judging.properties.tables": {".exploration.reporting.advice": "COMMIT_LAST"},
+    "exploration.judging.properties.commit_order": {".exploration.reporting.advice": "COMMIT_LAST"},
     "exploration.judging.properties.progress": {".compat.exploration": "LIFTED"},
     "exploration.observing": {},
     "exploration.observing.marks": {".testing.outcome.tables": "MARK_MAX MARK_MIN"},

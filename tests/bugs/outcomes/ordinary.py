@@ -132,6 +132,14 @@ def test_ignores_an_empty_payment(sql, kafka_broker, tmp_path):
     assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES
 
 
+def test_stores_one_at_a_time(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    for payment in PAYMENTS:
+        pay(kafka_broker, [payment])
+        kafka_broker.wait_until_consumed("accounts", "payments", timeout=TIMEOUT_S)
+    assert dict(sql("SELECT account, amount FROM payments")) == BALANCES
+
+
 def test_stores_new_ids(shared_sql, kafka_broker, tmp_path):
     start_with_database(kafka_broker, tmp_path)
     pay(kafka_broker, payments := [payment | {"id": str(uuid.uuid4())} for payment in PAYMENTS])
@@ -152,6 +160,11 @@ def test_sends_receipts(kafka_broker):
     kafka_broker.service(COMMAND)
     pay(kafka_broker)
     assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
+def test_adds_to_earlier_receipts(kafka_broker):
+    kafka_broker.produce("receipts", json.dumps({"paid": 10}), key="pay-10")
+    test_sends_receipts(kafka_broker)
 
 
 def test_sends_receipts_with_a_database(sql, kafka_broker, tmp_path):

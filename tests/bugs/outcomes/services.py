@@ -69,6 +69,10 @@ BUGS = {
         "repeats.py", "test_sends_receipts_with_a_database", "poison_progress", 1, "poison"
     ),
     "marks_before_sending": Case("repeats.py", "test_relays_from_postgres", "crash", 2, "lost"),
+    "notes_without_row": Case("designs.py", "test_stores", "calls", 1, "lost"),
+    "reuses_row": Case("designs.py", "test_stores_one_at_a_time", "backlog,traffic", 2, "missing"),
+    "restores_and_drops": Case("designs.py", "test_sends_receipts", "refuse_output", 1, "lost"),
+    "offset_before_rows": Case("designs.py", "test_stores", "crash", 5, "lost skipped"),
 }
 
 TWINS = {
@@ -95,6 +99,12 @@ TWINS = {
     "same_repeat": Case("others.py", "test_charges", "calls,crash", 4),
     "idle_kafkajs": Case("node", "test_sends_receipts", "take_partitions,requests", 8),
     "only_produces": Case("none", "test_publishes", "default", 6, role="output=payments"),
+    "notes_to_input": Case("designs.py", "test_stores", "backlog,traffic,deploy", 5),
+    "restores_earlier_receipts": Case(
+        "designs.py", "test_adds_to_earlier_receipts", "crash,deploy,traffic", 4
+    ),
+    "restores_from_topic": Case("designs.py", "test_sends_receipts", "crash,deploy,traffic", 4),
+    "offset_with_rows": Case("designs.py", "test_stores", "crash,take_partitions", 4),
 }
 
 BUGS_OF_TWINS = {
@@ -112,6 +122,9 @@ BUGS_OF_TWINS = {
     "redis_once": "redis_again",
     "sqlite_once": "sqlite_again",
     "same_repeat": "longer_repeat each_replica_reads_all",
+    "notes_to_input": "notes_without_row reuses_row",
+    "restores_from_topic": "restores_and_drops",
+    "offset_with_rows": "offset_before_rows",
 }
 """A correct service -> the bugs of the services that are most like it."""
 
@@ -134,6 +147,8 @@ MISJUDGED = {
         "none", "test_stores_on_a_thread", "poison_progress,hold_output,rebalance_mid_batch", 2
     ),
     "two_consumers": Case("none", "test_forwards_and_stores_on_two_threads", "calls", 3),
+    "changes_sent_row": Case("designs.py", "test_charges", "calls", 1),
+    "outbox_gives_up": Case("designs.py", "test_sends_receipts_with_a_database", "refuse_output", 2),
 }
 """Services that are easy to pass or to blame wrongly."""
 

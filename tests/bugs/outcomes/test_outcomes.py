@@ -134,6 +134,8 @@ STRICT_RESULTS = {
     "limited_stock": (1, r"Accept: \S+ changed,table=till,column=balance,kind=backlog"),
     "dying_thread": (1, r"\[poison]|Accept: \S+ unjudged,kind=poison_progress"),
     "two_consumers": (1, r"Settle it: \S+ service=second"),
+    "changes_sent_row": (1, r"body.amount \d+ instead of 10.*\n.*and the test failed"),
+    "outbox_gives_up": (1, r"\[early_commit]"),
 }
 """A service -> the exit code of strict mode, and a part of its output."""
 
@@ -152,6 +154,31 @@ def test_strict_mode_gives_the_right_result(name, tmp_path, postgres):
     assert (found.code, bool(re.search(pattern, found.output))) == (code, True), found.output
     if name in ("alerts_at_gaps", "limited_stock", "two_consumers"):
         assert not found.findings, found.output
+    if name == "changes_sent_row":
+        assert "Fix:" not in found.output, found.output
+
+
+@each(["outbox_gives_up"])
+def test_an_outbox_that_drops_a_row_gets_the_facts_without_a_fix(name, tmp_path, postgres):
+    found = explored_strictly(name, tmp_path, postgres, "--kafka-explore-accept=early_commit,topic=receipts")
+    assert (found.code, found.findings) == (1, [("refuse_output", "lost")]), found.output
+    assert "Fix:" not in found.output, found.output
+
+
+@each(["notes_to_input", "restores_from_topic", "restores_earlier_receipts", "offset_with_rows"])
+def test_an_ordinary_design_needs_no_acceptance_of_a_loss_or_a_gap(name, tmp_path, postgres):
+    found = explored_strictly(name, tmp_path, postgres)
+    assert (found.findings, found.faults > 2) == ([], True), found.output
+    assert not re.search("not judged:|gap:|Accept: .*missing", found.output), found.output
+
+
+@each(["reuses_row"])
+def test_a_service_that_keeps_few_of_the_copies_is_never_safe(name, tmp_path, postgres):
+    found = explored_strictly(name, tmp_path, postgres)
+    assert (found.code, ": safe" in found.output) == (1, False), found.output
+    assert {"missing,table=payments,kind=backlog", "missing,table=payments,kind=traffic"} <= set(
+        found.acceptances
+    )
 
 
 @each(["limited_stock"])

@@ -130,7 +130,8 @@ def test_a_gap_is_a_sentence_with_advice_and_a_lasting_refusal_runs_once():
 
     faults = []
     _, text = explored(run_of, ["refuse_output"], is_strict=True)
-    assert "gap: the kind refuse_output at invoices is not judged, because the input" in text
+    subject = "what the service does when a send is refused (refuse_output at invoices)"
+    assert f"gap: Barnabas could not check {subject}, because the run ended before" in text
     assert "  To close it: Start the service with" in text
     assert [fault.is_lasting for fault in faults if fault] == [False, False, True]
 

@@ -25,7 +25,7 @@ SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, 
 FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
 DEAD_LETTER = "differs: {}: 1 record(s) unexpected ({} without a fault); what is missing went to"
 MISSING, REPEATED = (f"differs: invoices: 1 record(s) {how}" for how in ("missing", "repeated"))
-NOT_COMMITTED = "not judged: the input of the missing"
+NOT_COMMITTED = "not judged: the run ended before the service had written"
 TICKING = f"{SERIAL}, store -x >ticks"
 
 
@@ -133,17 +133,18 @@ def test_a_producer_on_a_timer_has_not_sent_again(values):
 
 
 DROP = "drop_request:Produce"
+NO_FIX = "Next: The evidence does not show the cause"
 KEYLESS = f"{START}, store -1 -2 -3, commit 3"
 
 
 @pytest.mark.parametrize(
     ("fault", "run", "words"),
     [
-        (DROP, "fault, refuse -1", "stopped or got stuck"),
-        (DROP, "fault, store -1 -1 -2 -3, commit 3", "Turn on enable.idempotence"),
-        (DROP, "fault, store -1 -1 -2 -3 producer=idempotent, commit 3", "the application sent them again"),
-        (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Its input came again"),
-        (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", "only after its work succeeded"),
+        (DROP, "fault, refuse -1", NO_FIX),
+        (DROP, "fault detail=Produce, store -1, store -1 -2 -3, commit 3", "Fix: Turn on enable.idempotence"),
+        (DROP, "fault detail=Produce, store -1, store -1 -2 -3 producer=idempotent, commit 3", NO_FIX),
+        (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Fix: The input came again"),
+        (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", NO_FIX),
         (ABORTED, "fault, store -1 -1 -2 -3, commit 3", "Set isolation.level"),
     ],
 )
@@ -197,7 +198,7 @@ def test_a_run_that_outlasts_its_test_is_safe_if_it_settles_with_an_equal_outcom
     assert (found.is_safe, found.is_harmless) == (is_safe, False), found
 
 
-UNKNOWN_OWNER = "not judged: invoices has"
+UNKNOWN_OWNER = "not judged: invoices got only"
 
 
 @pytest.mark.parametrize(
@@ -234,7 +235,10 @@ def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_fai
     found = ending("drop_request:FindCoordinator", f"fault, {SERIAL}", base, has_failed=True)
     own = ending("drop_request:FindCoordinator", f"fault @test, {SERIAL}", base, has_failed=True)
     assert own == "not judged: the fault hit the test's own consumer"
-    assert found == "not judged: the test failed, but its outcome shows nothing wrong"
+    assert (
+        found
+        == "not judged: the test failed, but the records, rows and requests that Barnabas read are right"
+    )
 
 
 def test_a_client_that_asks_for_read_committed_and_gets_aborted_records_is_not_told_to_ask():

@@ -34,8 +34,11 @@ def test_a_slow_service_is_judged_below_its_committed_offset(absent, committed, 
     ("work", "expected"),
     [
         ("update a9", "safe: nothing is lost, each effect happens once"),
-        ("update a8", "differs: rows: after the copies, the sum of amount is 100 instead of 110"),
-        ("update a9, insert x1 >alerts", "differs: alerts: after the copies, the count is 1 instead of 0"),
+        ("update a8", "differs: rows: after the added records, the sum of amount is 100 instead of 110"),
+        (
+            "update a9, insert x1 >alerts",
+            "differs: alerts: after the added records, the number of entries is 1 instead of 0",
+        ),
         ("read 8 10, update a9, update b3", "multiplied"),
         ("update a9, no_replica detail=exited", "not judged: a second instance of the service exited. Let"),
     ],
@@ -51,7 +54,7 @@ def test_a_sum_must_be_in_proportion_to_the_copies(work, expected):
 
 @pytest.mark.parametrize(
     ("move", "expected"),
-    [("ping", "multiplied"), ("left", "multiplied"), ("joined", "differs: rows: 1 of 1")],
+    [("ping", "multiplied"), ("left", "multiplied"), ("joined", "differs: rows: 1 of the 1")],
 )
 def test_requests_may_repeat_under_traffic_only_at_a_rebalance(move, expected):
     base = SINK.replace("observe", "observe source=requests")
@@ -75,7 +78,9 @@ def test_the_tables_that_a_test_empties_are_recognised(steps, expected):
 
 def test_a_store_that_shows_no_change_makes_no_run_safe_unless_it_is_only_read():
     base = f"{START}, call a, store a1, call b, store b2, commit 2, settled"
-    assert ending("drop_request:Fetch", f"fault, {base}", base).startswith("not judged: db shows no change")
+    assert ending("drop_request:Fetch", f"fault, {base}", base).startswith(
+        "not judged: the service left no visible change in db"
+    )
     assert ending("drop_request:Fetch", f"fault, {base}", base, roles=["input=db"]).startswith("safe")
 
 
@@ -130,7 +135,7 @@ def test_a_finding_that_rests_on_an_inferred_role_only_differs():
     runs = "hold_calls", f"{first}, fault @, hold a, held, {end}", f"{first}, {end}"
     found = assessment(*runs)
     assert (found.verdicts, found.clearance.differences[0].roles) == ([], ("service=second", "test=second"))
-    assert ending(*runs, roles=["service=second"]).startswith("not judged: the write after the hold")
+    assert ending(*runs, roles=["service=second"]).startswith("not judged: a row was written after a commit")
     assert ending(*runs, roles=["test=second"]) == "early_commit"
 
 

@@ -224,6 +224,17 @@ def test_an_exploration_that_judged_nothing_fails():
     assert explored(with_work(A))[0].why_it_fails == "it judged no run"
 
 
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_nothing_can_accept_an_exploration_that_judged_nothing(is_strict):
+    run_of = with_work(f"{A}, still_working")
+    summary, text = explored(run_of, is_strict=is_strict)
+    assert (summary.offered, summary.block, "Accept:" in text) == ([], "", False)
+    pasted = [str(gap.name) for gap in summary.gate.gaps]
+    summary, text = explored(run_of, is_strict=is_strict, accepted=pasted)
+    assert (len(pasted), summary.why_it_fails) == (1, "it judged no run")
+    assert "\ngap: Barnabas could not check" in summary.failure(str)
+
+
 @pytest.mark.parametrize(("failures", "why"), [(2, "it has 1 finding(s)"), (3, "it had to stop")])
 def test_a_baseline_without_an_outcome_is_tried_three_times(failures, why):
     unread = History([*history(BASE).recorded, Event(kind="unobserved", target="db", error="too slow")])
@@ -389,7 +400,7 @@ def test_what_the_copies_use_up_is_accepted_for_their_kind_alone():
 
     summary, text = explored(run_of, ["backlog"], is_strict=True)
     assert [str(item.name) for item in summary.gate.differences] == [f"{COLUMN},kind=backlog"]
-    assert ("raise it in the test" in text, "changed,kind=backlog" in text) == (True, False)
+    assert ("raise that limit" in text, "changed,kind=backlog" in text) == (True, False)
     assert explored(CHANGED, is_strict=True, accepted=[f"{COLUMN},kind=backlog"])[0].why_it_fails
 
 

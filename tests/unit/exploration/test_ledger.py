@@ -63,7 +63,7 @@ def test_a_service_without_a_visible_effect_is_not_judged_and_the_summary_says_s
     found = searched(dict.fromkeys([REBALANCE, "drop_request:Fetch"], (f"fault, {base}", None)), base)
     notes = Summary(found, planned(base), {}, Scope(), "{}", "--role ").notes(())
     (line,) = (one for one in notes if one.startswith("not judged"))
-    assert (found.safe, "2 run(s), because the service has no effect" in line) == ([], True)
+    assert (found.safe, "2 run(s), because the service wrote no record" in line) == ([], True)
     assert notes[1].startswith("these roles are inferred; correct them with --role service=GROUP")
 
 
@@ -215,7 +215,7 @@ def test_a_service_that_stays_alive_must_reach_a_lag_of_zero(run, is_stuck):
 def test_only_progress_is_judged_after_a_backlog():
     base = SINK.replace("call a", "call a, insert a1")
     run = f"{base}, fault @, backlog, seed a1 b2, read 2 4, commit 4, call a"
-    assert "outcome exploration cannot read" in ending("backlog,topic=orders", run, base)
+    assert "whose data Barnabas cannot read" in ending("backlog,topic=orders", run, base)
     assert ending("backlog,topic=orders", f"observe, {run}", f"observe, {base}").startswith(
         "safe: the service goes on; only progress is judged"
     )

@@ -126,7 +126,7 @@ def test_a_crash_that_may_precede_every_effect_shows_nothing(api, expected):
 def test_advice_names_no_failed_call_after_a_restart():
     (found,) = verdicts(CRASH, f"{START}, fault, exited, read 0 2, {B}, commit 2, settled", SINK)
     text = explain(found, Outcome(True))
-    assert ("After a restart" in text, "call" in text) == (True, False)
+    assert ("after a restart" in text, "call" in text) == (True, False)
 
 
 @pytest.mark.parametrize(
@@ -149,9 +149,11 @@ def test_a_service_can_be_stuck_after_a_crash(run, expected):
         ("read 5 8, commit 8, traced 2 3 4 5 6 7 >rows", "safe: nothing is lost"),
         ("read 5 8, commit 8, traced 2 3 4 5 7 >rows", "lost"),
         ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 2 3 4 5 6 7 >inbox", "lost"),
-        ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 6 >errors", "differs: rows: 1 of 3"),
-        ("read 5 8, commit 8, traced 2 3 4 5 >rows", "differs: rows: 2 of 3 marked copies are missing"),
+        ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 6 >errors", "differs: rows: 1 of the 3"),
+        ("read 5 8, commit 8, traced 2 3 4 5 >rows", "differs: rows: 2 of the 3 added records are missing"),
         ("read 5 8, commit 8, traced 7 >latest", "safe: the service goes on; only progress"),
+        ("read 5 8, commit 8, traced 4 4 4 7 7 7 >rows", "differs: rows has only 2 of the ids"),
+        ("read 5 8, commit 8, traced 2 3 4 5 6 7 >inbox, traced 4 7 >rows", "differs: rows has only 2"),
         ("read 5 8, commit 8, traced 2 3 4 5 5 6 7 >rows", "multiplied"),
         ("read 5 8, commit 8, traced 2 2 3 3 4 4 5 5 6 6 7 7 >rows", "safe: nothing is lost, each effect"),
         ("sought 6, read 6 8, commit 8", "skipped"),
@@ -165,7 +167,9 @@ def test_each_marked_copy_must_show(run, expected):
 def test_rows_that_a_restart_erases_are_not_safe():
     probes = "seed c1 d1 e1, read 2 5, commit 5, traced 2 3 4 >rows"
     steps = f"{SINK}, {probes}, exited, fault @, backlog 1, seed f1, read 5 6, commit 6, traced 5 >rows"
-    assert ending("restart_waiting,topic=orders", steps, SINK).startswith("differs: rows no longer has")
+    assert ending("restart_waiting,topic=orders", steps, SINK).startswith(
+        "differs: rows has only 1 of the ids"
+    )
 
 
 def test_a_run_that_never_settled_is_not_safe():

@@ -270,7 +270,11 @@ def test_findings_with_one_cause_are_explained_once():
     findings, shown = searched(EARLY, [HOLD, REFUSE])
     assert [[one.option for one in group] for group in findings.by_cause()] == [[HOLD, REFUSE]]
     sentence = "Group billing committed orders-0 up to 1 while no record of invoices was stored."
-    assert (shown.count(sentence), shown.count("Replay"), shown.count("as in an outbox")) == (1, 1, 1)
+    assert (shown.count(sentence), shown.count("Replay"), shown.count("saves the work elsewhere")) == (
+        1,
+        1,
+        1,
+    )
     assert shown.count("A crash here loses a record of invoices. [early_commit]") == 2
 
 

@@ -51,7 +51,9 @@ def uncompared(run: Ledger) -> dict[tuple[str, str], str]:
     reasons = {}
     for norm in run.base.history.norms:
         if not norm.is_steady:
-            reasons["table", norm.name] = "its rows differ between runs without a fault, or need no input"
+            reasons["table", norm.name] = (
+                "its rows differ between runs without a fault, or come without input"
+            )
         elif UNREADABLE in norm.columns:
             reasons["table", norm.name] = "the database's user may write it, but cannot read all its rows"
     for topic in run.roles.outputs:

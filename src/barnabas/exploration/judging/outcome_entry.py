@@ -13,7 +13,7 @@ from barnabas.exploration.observing.history import History
 from barnabas.exploration.observing.readings import Reading
 from barnabas.testing.events import Event
 
-NO_OUTCOME: Final = "the service makes calls whose outcome exploration cannot read"
+NO_OUTCOME: Final = "the service calls a server whose data Barnabas cannot read"
 
 
 class LateWrite(NamedTuple):
@@ -82,7 +82,7 @@ class OutcomeEntry:
         differing = {found.norm.table for found in self.differences}
         for norm in self.written:
             if norm.table not in differing and not norm.changes_by(readings):
-                return f"{norm.name} had its rows before the run; if the service writes it, empty it first"
+                return f"{norm.name} had its rows before the run. If the service writes it, empty it first"
         return ""
 
     @property

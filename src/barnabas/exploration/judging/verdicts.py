@@ -183,9 +183,19 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
     ]
 
 
+def _resumes_at_own_offset(run: Ledger) -> bool:
+    """Whether the service joined again, and did not go back to records that it had not committed."""
+    joins = [join for join in run.after_hit("joined") if join.group in run.roles.groups]
+    if not (joins and run.service.is_settled):
+        return False
+    done = [row for row in run.inputs if row.deliveries and row.deliveries[0].number < joins[0].number]
+    later = [sent.number for sent in run.after_hit("delivered") if sent.number > joins[0].number]
+    return any(not row.commit or (later and row.commit.number > later[0]) for row in done)
+
+
 def _why_replay_shows_nothing(run: Ledger) -> str:
     if not run.redelivery:
-        return "no record was delivered again"
+        return "" if _resumes_at_own_offset(run) else "no record was delivered again after the fault"
     if run.fault.spec.signal and run.hit and run.hit.api in HEARTBEATS:
         # A call may be only a login or the start of a transaction, so it does not show finished work.
         stored = [batch for batch in run.history.of("stored") if batch.topic in run.roles.outputs]
@@ -197,7 +207,7 @@ def _why_replay_shows_nothing(run: Ledger) -> str:
 def _why_not_safe(run: Ledger) -> str:
     """Return why a run is not safe although its properties hold and it has no difference."""
     if run.base.service.is_awaited and not run.service.is_awaited:
-        return "the run ended before the service had settled"
+        return "the run ended before the service had finished its work"
     if run.service.backlog:
         return ""
     if run.service.unsettled:
@@ -207,9 +217,11 @@ def _why_not_safe(run: Ledger) -> str:
     if (run.test_gave_up or run.waiting_group) and run.service.is_settled and run.has_all_effects:
         return ""
     if run.fault.spec.changes_input and not run.has_all_effects:
-        return "effects are missing with this input, and no commit shows that the service was done"
+        return "output is missing with this input, and no commit shows that the service had finished"
     if run.has_failed and not _is_spread(run):
-        return _excuse(run) or "the test failed, but its outcome shows nothing wrong"
+        return (
+            _excuse(run) or "the test failed, but the records, rows and requests that Barnabas read are right"
+        )
     return ""
 
 
@@ -302,7 +314,7 @@ def _clearance(
         for verdict in _with_one_cause(certain, established):
             if (verdict.cause, verdict.subject) not in established:
                 return Clearance(
-                    False, f"it shows {verdict.cause}, but this fault is not the one to confirm that"
+                    False, f"the run shows {verdict.cause}, which only another fault can confirm"
                 )
             settled[name] = Unknown(verdict.harm, applies=False)
             remark = f"; but it shows the known {verdict.cause} too"

@@ -1,4 +1,8 @@
-"""The fix for each cause, with the call to make in the client library that the service uses."""
+"""What a finding tells its reader: what was expected, and a fix if the evidence shows the cause.
+
+Wrong advice costs more than none. Many bugs leave the same missing or repeated output, so that alone gets
+no fix.
+"""
 
 from __future__ import annotations
 
@@ -7,42 +11,72 @@ from typing import Final, NamedTuple
 from barnabas.exploration.judging.properties.result import Basis, Verdict
 from barnabas.exploration.observing.history import History, Record
 
+_SAME_RESULT: Final = "Work that is repeated after a failure leaves the same result as work done once."
+_GOES_ON: Final = "The service goes on with its input once the fault is over, or exits to be restarted."
+
 CAUSES: Final = {
-    "early_commit": "Commit an offset only after the output of its records is acknowledged.",
-    "commit_ahead": "With several workers, commit only up to the first record that is not done.",
-    "lost": "Check the result of each send, also of a dead letter. If a record is not stored, do not commit.",
-    "dropped_on_retry": "Note a record as done only after its work has succeeded.",
-    "reordered": "Give the records of one key to one worker, and finish each before the next.",
-    "skipped": "Set auto.offset.reset=earliest, or commit the starting position before reading.",
-    "never_returns": "A rebalance or an error ends a session, not the service. Join again in a loop.",
-    "stuck": "After an error, reconnect and go on, or exit so that the service is restarted. Finish each "
-    "poll within max.poll.interval.ms, and send a record that always fails to a dead letter topic.",
+    "early_commit": "A record is committed only once its work is safe from a crash.",
+    "commit_ahead": "A commit covers only records whose work is done.",
+    "lost": "The work for each record is done in the end, or the record goes to a dead letter topic.",
+    "dropped_on_retry": "A record whose work failed is processed when it is delivered again.",
+    "reordered": "The output for one key has the order of its input.",
+    "skipped": "The service goes on from the first record that it has not processed.",
+    "never_returns": _GOES_ON,
+    "stuck": _GOES_ON,
+    "uncommitted": "The service commits each partition whose records it has processed.",
+    "split_key": "All records with one key go to one partition.",
+    "resent": "A record whose acknowledgement is late is stored once.",
+    "bypassed_transaction": "The offsets of the input are committed in the transaction of its output.",
+    "visible_twice": "With transactions, each output is visible once.",
+    "last_offset": "After a restart, the service starts at the first record that it has not processed.",
+    "duplicates": _SAME_RESULT,
+    "replayed": "Input that was finished and committed does not take effect again.",
+    "multiplied": "While nothing fails, each record takes effect once.",
+    "redelivery": _SAME_RESULT,
+    "expired_producer": "An idempotent producer's retry is stored once.",
+    "missing": "All output arrives, because a client can retry this fault.",
+    "failure": "The test passes, because a client can retry this fault.",
+    "gaps": "The result is the same if offsets are not consecutive, as after compaction or transactions.",
+    "aborted": "The result is the same if the input also has records of an aborted transaction.",
+    "read_uncommitted": "The records of an aborted transaction have no effect.",
+    "tombstones": "The service gets past a record with a null value, and processes the others.",
+    "poison": "The service gets past a record that it cannot decode, and processes the others.",
+    "partitions": "The result is the same if the topic has more partitions.",
+}
+"""Each cause, with what a correct service does instead."""
+
+_FIXES: Final = {
     "uncommitted": "Commit the offset of each partition in a batch, not only that of its last record.",
     "split_key": "Send each record with its key, and choose the partition by a hash of the key.",
     "resent": "A timeout does not mean that a send failed. Wait for the client's result, and leave retries "
     "to an idempotent producer.",
     "bypassed_transaction": "Send the offsets to the transaction, and turn off the consumer's own commits.",
-    "visible_twice": "When partitions are revoked or a transaction aborts, drop the batch and rewind.",
     "last_offset": "Commit the offset of the next record: the last one plus 1.",
-    "duplicates": "Turn on enable.idempotence against retries. Against redelivery, make the effect "
-    "idempotent or use transactions. If duplicates are allowed, let the test allow them.",
-    "replayed": "Commit finished work before a shutdown or a rebalance, and go on from exactly there. Or "
-    "make the write idempotent.",
-    "multiplied": "Handle each record once: empty a buffer after its write, and share the partitions through "
-    "one group.",
-    "redelivery": "Make each effect idempotent, and commit no input whose result is only in memory.",
     "expired_producer": "Give records current timestamps. These are over a day old, so the broker forgets "
     "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
-    "missing": "Use acks=all, keep the client's retries, and check the result of each send.",
-    "failure": "Retry the operation, or restart the client, when it reports a retriable error.",
-    "gaps": "Do not expect offsets to start at 0 or to be consecutive.",
-    "aborted": "Set isolation.level=read_committed, and do not expect consecutive offsets.",
     "read_uncommitted": "Set isolation.level=read_committed.",
+}
+"""The causes whose evidence is the mistake itself."""
+
+_AT_THE_RECORD: Final = {
     "tombstones": "Handle a null value before decoding it.",
     "poison": "Catch the decoding error, and skip the record or send it to a dead letter topic.",
-    "partitions": "Identify a record by its partition and offset, and expect order only within a partition.",
 }
-"""Each cause with its usual fix."""
+"""For a service that was seen to stop at that very record."""
+
+_EARLY_FIXES: Final = {
+    "early_commit": "Commit an offset only after the output of its records is acknowledged.",
+    "commit_ahead": "With several workers, commit only up to the first record that is not done.",
+}
+COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
+
+_MAY_BE_A_DESIGN: Final = (
+    "Check whether the service could still send that output after a crash at this commit, as from an outbox "
+    "table. If it could, accept this finding."
+)
+_NO_FIX: Final = (
+    "The evidence does not show the cause. Replay this run, and follow the records through your code."
+)
 
 
 class _Library(NamedTuple):
@@ -107,16 +141,13 @@ _SPRING_GIVES_UP: Final = (
     "Spring's default error handler gives up after ten attempts. Declare a `DefaultErrorHandler` with "
     "`new FixedBackOff(1000, FixedBackOff.UNLIMITED_ATTEMPTS)`, or with a `DeadLetterPublishingRecoverer`."
 )
-_REQUEST_ONCE: Final = (
-    "Make the request idempotent, as with an Idempotency-Key header that comes from the record."
+_CHECK_SENDS: Final = (
+    "Check the result of each send, also of a dead letter. If a record is not stored, do not commit."
 )
+_START_AT_BEGINNING: Final = "Set auto.offset.reset=earliest, or commit the starting position before reading."
 _WRITE_ONCE: Final = (
-    "Make the write idempotent: use an upsert, or store the record's id under a unique key in the "
-    "same transaction."
-)
-_KEEP_UNTIL_STORED: Final = (
-    "Note a record as done only after its work succeeded, and resume that work after an error or a restart. "
-    "If the service reported the error to the test, let the test retry."
+    "Make the write idempotent. For example, store the record's id under a unique key in the same "
+    "transaction, and skip a record whose id is there."
 )
 
 
@@ -137,14 +168,42 @@ def _began_at_end(history: History, skipped: Record) -> bool:
     return False
 
 
-def _general_fix(verdict: Verdict, history: History) -> str:
-    if verdict.cause == "duplicates" and verdict.table:
-        return _REQUEST_ONCE if history.readings.sources.get(verdict.subject) == "requests" else _WRITE_ONCE
-    if verdict.cause == "skipped" and verdict.record and not _began_at_end(history, verdict.record):
-        return "Go on from exactly the committed offset, and seek past no record that is not done."
-    if verdict.cause == "lost" and verdict.basis is Basis.FAILED_TEST:
-        return _KEEP_UNTIL_STORED
-    return CAUSES[verdict.cause]
+def _has_store(history: History) -> bool:
+    """Whether the service has somewhere to keep a record for later, as an outbox does."""
+    has_rows = any(source != "requests" for source in history.readings.sources.values())
+    return has_rows or any(call.sequence for call in history.of("called"))
+
+
+def _of_duplicates(verdict: Verdict, history: History) -> str:
+    if verdict.table:
+        is_rows = history.readings.sources.get(verdict.subject) != "requests"
+        return _WRITE_ONCE if is_rows and verdict.basis is Basis.FAULT else ""
+    stored = [event for event in verdict.events if event.kind == "stored"]
+    if len(stored) < 2:  # no two records are equal
+        return ""
+    if any(event.kind == "delivered" for event in verdict.events):
+        return "The input came again. Use transactions, or let the readers and the test allow duplicates."
+    is_retry = any(event.kind == "fault" and event.api == "Produce" for event in verdict.events)
+    is_idempotent = any(batch.producer == "idempotent" for batch in stored)
+    return "Turn on enable.idempotence." if is_retry and not is_idempotent else ""
+
+
+def _proven_fix(verdict: Verdict, history: History) -> str:
+    cause = verdict.cause
+    if cause in _EARLY_FIXES:
+        if verdict.table:
+            return COMMIT_LAST
+        return "" if _has_store(history) else _EARLY_FIXES[cause]
+    if cause == "lost" and not _has_store(history):
+        steps = [event.kind for event in verdict.events if event.kind in ("refused", "committed")]
+        return _CHECK_SENDS if steps == ["refused", "committed"] else ""
+    if cause == "skipped" and verdict.record and _began_at_end(history, verdict.record):
+        return _START_AT_BEGINNING
+    if cause == "duplicates":
+        return _of_duplicates(verdict, history)
+    if cause in _AT_THE_RECORD and verdict.basis is Basis.FAULT:
+        return _AT_THE_RECORD[cause]
+    return _FIXES.get(cause, "")
 
 
 def _library(verdict: Verdict, history: History) -> _Library | None:
@@ -156,34 +215,43 @@ def _library(verdict: Verdict, history: History) -> _Library | None:
 
 
 def fix(verdict: Verdict) -> str:
-    """Return what the user should change."""
-    cause = verdict.cause
-    if not verdict.histories:
-        return verdict.advice or CAUSES[cause]
-    history = verdict.histories[0]
-    text = verdict.advice or _general_fix(verdict, history)
+    """Return what the user should change, or nothing unless the evidence shows the cause."""
+    if verdict.advice or not verdict.histories:
+        return verdict.advice
+    cause, history = verdict.cause, verdict.histories[0]
     batches = history.on_topic(verdict.subject, "stored", "refused")
     if cause in ("early_commit", "lost", "missing") and any(batch.producer == "acks=0" for batch in batches):
         return "It sends with acks=0, so it learns of no failure. Use acks=all, and check each result."
-    if not (library := _library(verdict, history)):
-        return text
+    text, library = _proven_fix(verdict, history), _library(verdict, history)
     is_spring = library is _LIBRARIES["apache-kafka-java"] and history.of("declared")
     if cause in ("lost", "dropped_on_retry") and is_spring and len(history.redeliveries) >= 9:
         return _SPRING_GIVES_UP
+    if not (text and library):
+        return text
     steps = []
-    if not verdict.table and (cause == "early_commit" or (cause == "lost" and history.of("refused"))):
+    if cause in ("early_commit", "lost") and not verdict.table:
         steps.append(library.wait)
     if cause == "early_commit":
         steps.append(library.commit)
-    if cause == "skipped" and library.earliest and text == CAUSES[cause]:
+    if cause == "skipped" and library.earliest:
         steps.append(library.earliest)
     return f"{text} With {library.name}, {'; '.join(steps)}." if steps else text
+
+
+def guidance(verdict: Verdict) -> list[tuple[str, str]]:
+    """Return what was expected and what to do next, each with its label."""
+    expected = "Expected", CAUSES[verdict.cause]
+    if text := fix(verdict):
+        return [expected, ("Fix", text)]
+    return [expected, ("Next", _MAY_BE_A_DESIGN if verdict.cause in _EARLY_FIXES else _NO_FIX)]
 
 
 def assumption(verdict: Verdict) -> str:
     """Return what a finding takes for granted, if a correct design can differ in that."""
     if not (verdict.link and verdict.cause in ("early_commit", "lost")):
         return ""
-    names = verdict.histories[0].names if verdict.histories else {}
-    sources = " or ".join(names.get(topic, topic) for topic in verdict.link[0].split("|"))
-    return f"This assumes that only {sources} can bring that effect back: it is not kept, as in an outbox."
+    if verdict.cause == "lost" and verdict.table:
+        return ""
+    return (
+        "This is no loss if your service saves the work elsewhere before it commits, and finishes it later."
+    )

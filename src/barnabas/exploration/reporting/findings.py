@@ -13,7 +13,7 @@ from barnabas.exploration.judging.verdicts import EARLY
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import NO_FAULT, Fault
 from barnabas.exploration.reporting.acceptances import Name, covers_finding, finding_name, parse_acceptance
-from barnabas.exploration.reporting.advice import CAUSES, assumption, fix
+from barnabas.exploration.reporting.advice import CAUSES, assumption, guidance
 from barnabas.testing.events import Event
 
 _SHOWN_LINES_MAX: Final = 40
@@ -310,14 +310,14 @@ def _history_lines(events: Sequence[Event]) -> list[str]:
 
 
 def explain(verdict: Verdict, outcome: Outcome) -> str:
-    """Return a finding in full: the harm, the evidence, the fix, and the test's own failure."""
+    """Return a finding in full: the harm, the evidence, what to do, and the test's own failure."""
     lines = []
     if verdict.sentence:
         lines += [f"  {headline(verdict, outcome)}", f"  {printable(verdict.sentence)}"]
         lines += _history_lines(verdict.events)
         if assumed := assumption(verdict):
             lines.append(f"  {assumed}")
-        lines.append(f"  Fix: {fix(verdict)}")
+        lines += (f"  {label}: {text}" for label, text in guidance(verdict))
     if outcome.failure is not None and outcome.details:
         lines.append(excerpt(outcome.details))
     if outcome.report:

@@ -32,6 +32,7 @@ class Item:
         faults: those whose runs show it.
         roles: the options that would settle it.
         may_be_a_limit: marked copies may have used something up.
+        is_acceptable: False for a gap of an exploration that judged no run.
     """
 
     name: Name
@@ -40,11 +41,12 @@ class Item:
     faults: list[Fault] = field(default_factory=list)
     roles: Sequence[str] = ()
     may_be_a_limit: bool = False
+    is_acceptable: bool = True
 
     @property
     def is_offered(self) -> bool:
         """Whether its acceptance is printed. A kind that never ran needs a larger budget instead."""
-        return not self.is_accepted and self.text != OVER_BUDGET
+        return self.is_acceptable and not self.is_accepted and self.text != OVER_BUDGET
 
 
 class Gate:
@@ -102,7 +104,9 @@ class Gate:
             covering = [text for text in self._accepted if covers_gap(text, name)]
             self.covered += ((text, name) for text in covering)
             faults = [fault for fault in unjudged if name in (gap_name(fault), run_name(fault))]
-            gaps.append(Item(name, reason, bool(covering), faults))
+            is_acceptable = bool(findings.judged)
+            is_accepted = is_acceptable and bool(covering)
+            gaps.append(Item(name, reason, is_accepted, faults, is_acceptable=is_acceptable))
         return gaps
 
     def why_it_fails(self, *, is_strict: bool) -> str:

@@ -10,8 +10,9 @@ from typing import Final
 from barnabas.exploration.judging.outcome_entry import NO_OUTCOME
 from barnabas.exploration.judging.properties.loss import NOT_COMMITTED
 from barnabas.exploration.judging.properties.progress import UNSETTLED
-from barnabas.exploration.judging.properties.result import NO_EFFECT
+from barnabas.exploration.judging.properties.result import NO_EFFECT, capitalised
 from barnabas.exploration.reporting.acceptances import UNJUDGED, Name, parse_acceptance
+from barnabas.exploration.reporting.fault_texts import text_of
 from barnabas.exploration.reporting.findings import printable
 from barnabas.exploration.reporting.gate import OVER_BUDGET
 
@@ -20,56 +21,56 @@ BY_DESIGN: Final = ("duplicates", "replayed", "early_commit")
 
 _HELD_BACK: Final = ("missing", "uncertain", "early_commit", "replayed")
 _MEANINGS: Final = {
-    "repeated": "{When}, {place} may get the unfinished work twice, so its readers must allow that.",
-    "duplicates": "{When}, unfinished work may take effect twice in {place}, also in its counts and sums.",
-    "replayed": "{When}, {place} may get finished work again, however old it is.",
-    "extra": "{When}, {place} may get anything extra, and someone must handle what is set aside there.",
+    "repeated": "{When}, the service may repeat work that it had not committed. Whoever reads {place} must "
+    "tolerate those duplicates.",
+    "duplicates": "{When}, work that was not committed may take effect twice in {place}, also in its counts "
+    "and sums.",
+    "replayed": "{When}, the service may repeat finished work in {place}, however old that work is.",
+    "extra": "{When}, the service may write anything extra to {place}. If those are failed records, someone "
+    "must handle them.",
     "changed": "{When}, {place} may end with any value, even a wrong one.",
     "missing": "This accepts a LOSS: {when}, data may never reach {place}.",
-    "uncertain": "This may accept a LOSS: no finding about {place} counts while its roles are only inferred.",
-    "early_commit": "This accepts a LOSS in {place} at a crash, unless an outbox keeps the work first.",
+    "uncertain": "This may accept a LOSS: Barnabas ignores each finding about {place} while it has to guess "
+    "which clients are your service's.",
+    "early_commit": "This accepts a LOSS in {place} at a crash, unless the service saves the work elsewhere "
+    "before it commits.",
 }
-_OCCASIONS: Final = {
-    "traffic": "when a second instance runs",
-    "backlog": "with a backlog",
-    "deploy": "at a deploy",
-    "crash": "after a crash",
-    "aborted": "with aborted input",
-    "gaps": "with gaps in the offsets",
-    "tombstones": "with a null value in the input",
-    **dict.fromkeys(("poison", "poison_progress"), "with malformed input"),
-    **dict.fromkeys(("partitions", "partitions_progress"), "with more partitions"),
-}
-_OBSERVE: Final = "read what it stores with the broker's observe method or `barnabas run --observe`"
+_OBSERVE: Final = "return that data from the test broker's observe method or `barnabas run --observe`"
 _DECLARE: Final = (
-    "Start the service with the broker's service method or `barnabas run --service`, which restarts it and "
-    "waits for it, or let the test wait longer"
+    "Start the service with the test broker's service method or `barnabas run --service`, so that Barnabas "
+    "restarts it and waits for it. Or let the test wait longer"
+)
+_TOO_SHORT: Final = (
+    "This happens if the test sends only one record, or ends before the service commits. Otherwise replay "
+    "the fault to see what the service did"
 )
 _REMEDIES: Final = {
-    NO_EFFECT: "Give it its database or HTTP server through the broker's proxy method or "
-    f"`barnabas run --proxy`, or {_OBSERVE}",
+    NO_EFFECT: "Connect the service to its database or HTTP server through the test broker's proxy method "
+    f"or `barnabas run --proxy`, or {_OBSERVE}",
     NO_OUTCOME: f"Give the proxy a PostgreSQL, MySQL or HTTP URL, or {_OBSERVE}",
     NOT_COMMITTED: _DECLARE,
-    UNSETTLED: "Shorten the service's backoffs in the test, and repeat a commit that failed",
+    UNSETTLED: "Replay the fault to see what the service waits for. If that is a backoff before a retry, "
+    "shorten it in the test",
     "before all input was committed": _DECLARE,
     "no commit shows": _DECLARE,
     "which committed input": _DECLARE,
     "without a commit": _DECLARE,
     "after a delay": "Let the test wait at least 10 seconds for its result",
     "session timeout": "Set session.timeout.ms below the time that the test waits",
-    OVER_BUDGET: "Raise the budget",
-    "met no request": "Send two or more records, and let the test wait until they are committed",
-    "was delivered again": "Send two or more records, and let the test wait until they are committed",
-    "went to a new partition": "Send records with more keys",
-    "no key is known": "Send two records with the same key, if their order matters",
-    "outcome shows nothing wrong": f"Find what the test checks beyond the listed outcome, and {_OBSERVE}",
+    OVER_BUDGET: "Raise the budget, which is the number of runs that an exploration may plan",
+    "met no request": _TOO_SHORT,
+    "was delivered again": _TOO_SHORT,
+    "went to a new partition": "Send records with more different keys",
+    "no key is known": "If the order of one key's records matters, send two records with the same key",
+    "that Barnabas read are right": f"Replay the fault. If the test checks other data, {_OBSERVE}",
     "did not repeat": "Replay the fault a few times, because this may be a race in the service",
-    "its rows differ": "If the test writes it, give it the role test_table={table}. Otherwise return its "
-    "steady rows from observe",
+    "its rows differ": "If only the test writes it, give it the role test_table={table}. Otherwise return "
+    "the rows that should be equal in each run from the test broker's observe method",
     "cannot read all its rows": "Grant that user SELECT on all its rows",
     "its values": "If only the last value of each key counts, give it the role table_topic={topic}. "
-    "Otherwise return the decoded records from observe, and then accept this gap",
-    "can be held": "Reach the store through a proxy, or check that order in the code and accept this gap",
+    "Otherwise return the decoded records from the test broker's observe method, and then accept this gap",
+    "can be held": "Connect the service to the store through a proxy. If that is impossible, as with SQLite, "
+    "check in your code that each commit follows its write, and accept this gap",
     "this filter": "Correct the filter",
 }
 """A part of the reason for a gap -> how to close it."""
@@ -79,8 +80,9 @@ def gap_subject(name: Name) -> str:
     """Say in words what a gap leaves unchecked."""
     given = dict(name.qualifiers)
     if "kind" in given:
-        subject = f"the fault {given['fault']}" if "fault" in given else f"the kind {given['kind']}"
-        return f"{subject} at {given['target']}" if "target" in given else subject
+        fault = given.get("fault", given["kind"])
+        site = f"{fault} at {given['target']}" if "target" in given else fault
+        return f"what the service does {text_of(given['kind']).occasion} ({site})"
     return " and ".join(f"the {key} {value}" for key, value in given.items())
 
 
@@ -92,13 +94,13 @@ def with_remedy(reason: str, name: Name | None = None) -> tuple[str, str]:
                 {"table": "NAME", "topic": "NAME"} | dict(name.qualifiers if name else ())
             )
     first, _, advice = reason.partition(". ")
-    return first, advice or "Replay the fault, and let the test wait for each effect and commit of that run"
+    return first, advice or "Replay the fault to see what the service did"
 
 
 def meaning(name: Name) -> str:
-    """Say in one sentence what an acceptance allows in production."""
+    """Say what an acceptance allows in production."""
     if name.label == UNJUDGED:
-        return printable(f"A bug that only {gap_subject(name)} would show can reach production.")
+        return printable(f"Nothing checks {gap_subject(name)}, so a bug there can reach production.")
     given = dict(name.qualifiers)
     place = given.get("table") or given.get("topic", "any output")
     if "column" in given:
@@ -107,11 +109,10 @@ def meaning(name: Name) -> str:
         return printable(
             f"Aborted input may take effect in {place}; isolation.level=read_committed prevents that."
         )
-    is_any_time = name.label in ("extra", "changed", "missing") and "kind" not in given
-    when = _OCCASIONS.get(
-        given.get("kind", ""), "after a failure or under load" if is_any_time else "after a failure"
-    )
-    return printable(_MEANINGS.get(name.label, "").format(place=place, when=when, When=when.capitalize()))
+    when = text_of(given.get("kind", "")).occasion
+    if name.label in ("extra", "changed", "missing") and "kind" not in given:
+        when = "after a failure or under load"
+    return printable(_MEANINGS.get(name.label, "").format(place=place, when=when, When=capitalised(when)))
 
 
 def block(offered: Iterable[str], file: Path | None, present: Sequence[str]) -> str:

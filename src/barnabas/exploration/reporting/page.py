@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.reporting.advice import assumption, fix
+from barnabas.exploration.reporting.advice import assumption, fix, guidance
+from barnabas.exploration.reporting.fault_texts import action_of
 from barnabas.exploration.reporting.findings import Findings, excerpt, options
 from barnabas.exploration.reporting.summary import Summary, totals
 from barnabas.exploration.reporting.tally import table_rows
@@ -39,6 +40,7 @@ class Finding:
     timelines: Sequence[Sequence[Row]]
     harm: str = ""
     assumption: str = ""
+    guidance: Sequence[tuple[str, str]] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,7 @@ def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
             harm=verdict.harm,
             assumption=assumption(verdict),
             fix=fix(verdict),
+            guidance=[("Fault", action_of(fault)), *guidance(verdict)],
             replay=replay(for_replay(fault, outcome)),
             details="" if outcome.failure is None else excerpt(outcome.details or outcome.failure),
             timelines=timelines(verdict),

@@ -13,7 +13,8 @@ from barnabas.exploration.planning import request_plan
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import Plan, Scope
 from barnabas.exploration.reporting.acceptances import Name, is_wider
-from barnabas.exploration.reporting.advice import fix
+from barnabas.exploration.reporting.advice import guidance
+from barnabas.exploration.reporting.fault_texts import action_of
 from barnabas.exploration.reporting.findings import (
     Findings,
     explain,
@@ -22,11 +23,11 @@ from barnabas.exploration.reporting.findings import (
     options,
     printable,
 )
-from barnabas.exploration.reporting.gate import Gate
+from barnabas.exploration.reporting.gate import Gate, Item
 from barnabas.exploration.reporting.offers import BY_DESIGN, block, gap_subject, meaning, with_remedy
 from barnabas.exploration.reporting.tally import Tally, table_lines, tally_of
 from barnabas.exploration.running.search import for_replay
-from barnabas.testing.kinds import REQUESTS
+from barnabas.testing.kinds import REQUESTS, Backlog
 
 
 def totals(findings: Findings, subject: str = "it") -> str:
@@ -111,7 +112,7 @@ class Summary:
         for fault, *others in self.findings.by_cause():
             outcome = self.findings.broken[fault]
             lines += ["", explain(self.findings.verdicts[fault], outcome)]
-            lines.append(f"  Replay: {replay(for_replay(fault, outcome))}")
+            lines += [f"  Fault: {action_of(fault)}", f"  Replay: {replay(for_replay(fault, outcome))}"]
             if others:
                 lines.append(f"  The same cause shows with: {options(others)}")
         return lines
@@ -172,8 +173,9 @@ class Summary:
                 if key not in shown and (verdict is first or verdict.table):
                     shown.add(key)
                     lines.append(f"broke, by {fault.kind}: {headline(verdict, outcome)}")
+                    lines.append(f"  Fault: {action_of(fault)}")
                     if verdict.sentence:
-                        lines.append(f"  Fix: {fix(verdict)}")
+                        lines += (f"  {label}: {text}" for label, text in guidance(verdict))
                     lines.append(f"  Replay: {replay(for_replay(fault, outcome))}")
             for name in self._offered_for(fault):
                 if name not in offered:
@@ -195,31 +197,44 @@ class Summary:
 
     def _open_items(self, replay: Callable[[Fault], str]) -> list[str]:
         lines = []
-        for item in self.gate.differences:
-            if not item.is_accepted:
-                fault, kinds = item.faults[0], ", ".join(dict.fromkeys(fault.kind for fault in item.faults))
-                lines.append(printable(f"differs, by {kinds}: {item.text}"))
-                if item.roles:
-                    choices = " or ".join(self.role_option + shlex.quote(role) for role in item.roles)
-                    lines.append(f"  Settle it: {choices}")
-                if item.may_be_a_limit:
-                    lines.append("  If the copies used up a stock or a quota, raise it in the test.")
-                lines += [
-                    *self._acceptance(item.name),
-                    f"  Replay: {replay(replace(fault, is_compared=fault.spec.is_retried))}",
-                ]
-        for item in self.gate.gaps:
-            if not item.is_accepted:
-                reason, remedy = with_remedy(item.text, item.name)
-                lines.append(printable(f"gap: {gap_subject(item.name)} is not judged, because {reason}."))
-                lines.append(printable(f"  To close it: {remedy}."))
+        for items, describe in (
+            (self.gate.differences, self._difference_lines),
+            (self.gate.gaps, self._gap_lines),
+        ):
+            for item in items:
+                if item.is_accepted:
+                    continue
+                lines += describe(item)
                 if item.is_offered:
                     lines += self._acceptance(item.name)
-                lines += (
-                    f"  Replay: {replay(replace(one, is_compared=one.spec.is_retried))}"
-                    for one in item.faults[:1]
-                )
+                for fault in item.faults[:1]:
+                    lines.append(f"  Replay: {replay(replace(fault, is_compared=fault.spec.is_retried))}")
         return lines
+
+    def _difference_lines(self, item: Item) -> list[str]:
+        fault, kinds = item.faults[0], ", ".join(dict.fromkeys(fault.kind for fault in item.faults))
+        lines = [printable(f"differs, by {kinds}: {item.text}"), f"  Fault: {action_of(fault)}"]
+        if issubclass(fault.spec, Backlog):
+            lines.append("  Expected: Each added record takes effect once.")
+        else:
+            lines.append("  Expected: The same records, rows and requests as without a fault.")
+        if item.roles:
+            choices = " or ".join(self.role_option + shlex.quote(role) for role in item.roles)
+            return [*lines, "  Next: Tell Barnabas whose client that is.", f"  Settle it: {choices}"]
+        lines.append(
+            "  Next: If your design allows this, accept it. Otherwise replay the run to find the bug."
+        )
+        if item.may_be_a_limit:
+            lines.append(
+                "  If the added records only used up a stock or a quota, raise that limit in the test."
+            )
+        return lines
+
+    def _gap_lines(self, item: Item) -> list[str]:
+        reason, remedy = with_remedy(item.text, item.name)
+        lines = [printable(f"gap: Barnabas could not check {gap_subject(item.name)}, because {reason}.")]
+        lines += (f"  Fault: {action_of(fault)}" for fault in item.faults[:1])
+        return [*lines, printable(f"  To close it: {remedy}.")]
 
     def notes(self, accepted: Sequence[str]) -> list[str]:
         """Describe the roles, what held, the runs that were not judged, and what got no fault."""

@@ -165,17 +165,19 @@ class _Copies:
         if not self._models:
             return True
         self._stage.note(Event(kind="probed"))
-        rounds, has_effect = 1, False
+        rounds, with_effect = 1, None
         for ids in (OWN_IDS, ALL_IDS):
             self._ids, before = ids, self._effects()
             if not self._round():
                 return False
             if self._showing():
                 break
-            has_effect |= ids is OWN_IDS and self._effects() != before
+            # The effect of a wrong foreign key may be only a rejection, which keeps no mark.
+            if self._effects() != before and (ids is OWN_IDS or self._usual_traces()):
+                with_effect = with_effect or ids
             self._offsets.clear()
-        else:  # no mark shows, but a count or a sum may
-            self._ids, rounds = OWN_IDS, 2 if has_effect else 0
+        else:  # not every mark shows, but some marks, a count or a sum may
+            self._ids, rounds = with_effect or OWN_IDS, 2 if with_effect else 0
         return all(self._round() for _ in range(rounds))
 
     def _effects(self) -> dict[object, object]:
@@ -259,14 +261,13 @@ class _Copies:
                 traces.append(replace(trace, offsets=tuple(sorted(offsets))))
         return traces
 
+    def _usual_traces(self) -> list[Event]:
+        """Leave out each topic that only the copies reach, which is one for dead letters."""
+        return [trace for trace in self._traces() if trace.topic in ("", *self._outputs)]
+
     def _showing(self) -> list[Event]:
         probes = set(islice(self._offsets.values(), PROBES))
-        # A topic that only the copies reach is one for dead letters.
-        return [
-            trace
-            for trace in self._traces()
-            if probes <= set(trace.offsets) and trace.topic in ("", *self._outputs)
-        ]
+        return [trace for trace in self._usual_traces() if probes <= set(trace.offsets)]
 
     def _has_all_marks(self) -> bool:
         return all(len(set(trace.offsets)) == len(self._offsets) for trace in self._showing())

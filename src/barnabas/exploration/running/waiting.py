@@ -119,7 +119,8 @@ class Waiting:
                 if self._is_new(event.group, event.place, event.end or event.offset):
                     self._progress_ms = event.time_ms
             elif event.kind in ("stored", "seeded"):
-                self._written[event.place] = event.offset + event.count
+                if not event.is_service:
+                    self._written[event.place] = event.offset + event.count
                 if self._is_new(event.records, attempt):
                     self._progress_ms = event.time_ms
             elif event.kind == "called" and event.sequence and self._is_new(event.digest, attempt):
@@ -154,7 +155,8 @@ class Waiting:
     def _lagging(self) -> list[str]:
         """Return the groups that have lag, or still wait for their first assignment.
 
-        The lag of one that does not commit is what it has yet to be sent.
+        The lag of one that does not commit is the input that it has yet to be sent. What the service wrote
+        itself is no input, because it may read that only at startup, to restore its state.
         """
         if not self._follows_lag:
             return []

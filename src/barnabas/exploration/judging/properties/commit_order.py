@@ -19,7 +19,7 @@ from barnabas.exploration.judging.properties.result import (
     link_of,
     violation,
 )
-from barnabas.exploration.judging.properties.tables import COMMIT_LAST, input_of, keys_in, row_text
+from barnabas.exploration.judging.properties.tables import input_of, keys_in, row_text
 from barnabas.exploration.judging.rows import Row
 from barnabas.testing.events import Event
 
@@ -35,7 +35,10 @@ def _check_outcome(run: Ledger) -> Observation:
         return None
     late, is_held = run.outcome.late_write, any(account.holds for account in run.accounts if account.is_calls)
     if not (late and run.committers):
-        return Unknown("no hold of calls showed whether a write precedes its commit", applies=is_held)
+        return Unknown(
+            "no row was written after the delayed calls, so their order with the commit is unknown",
+            applies=is_held,
+        )
     sent = [
         row
         for group in run.committers
@@ -48,14 +51,16 @@ def _check_outcome(run: Ledger) -> Observation:
     if not done or (pending and keys and keys.isdisjoint(done_keys)):
         return Holds()
     if pending or len(run.committers) < len(run.roles.groups):
-        return Unknown("the write after the hold may be for a record that was not yet committed")
+        return Unknown(
+            "a row was written after a commit, but it may be for a record that was not yet committed"
+        )
     is_each_stored = len(done_keys) == len(done) and done_keys <= keys_in(run, late.earlier)
     if is_each_stored or run.roles.internal or run.detours:
         return Unknown("the records were stored before their commit, and were worked on later", applies=False)
     row = input_of(run, late.rows[0]) if len(done) > 1 else done[0]
     commit = (row or done[-1]).commit
     if not commit:
-        return Unknown("the write after the hold is for no record that was delivered")
+        return Unknown("a row was written after a commit, but has the key of no record that was delivered")
     return violation(
         run,
         "early_commit",
@@ -65,9 +70,7 @@ def _check_outcome(run: Ledger) -> Observation:
         late.held,
         late.seen,
         harm=f"A crash here loses {row_text(run, late.norm, late.rows[0])} in {late.norm.name}.",
-        sentence=f"{run.commit_text(commit)} before its calls got through, and that was written "
-        "only afterwards.",
-        advice=COMMIT_LAST,
+        sentence=f"{run.commit_text(commit)} while its calls were delayed, before that was written.",
         link=("|".join(run.roles.topics_of(run.committers)), late.norm.observer),
         table=late.norm.name,
         record=row.record if row and keys else None,
@@ -121,7 +124,7 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
         commit,
         attempt,
         harm=f"A crash here loses {effect}.",
-        sentence=f"{run.commit_text(commit)}{why} while that was not stored.",
+        sentence=f"{run.commit_text(commit)}{why} before that output was stored.",
         link=link_of(run, account),
         record=row.record,
     )

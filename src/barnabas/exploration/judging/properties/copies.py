@@ -22,7 +22,7 @@ from barnabas.exploration.judging.rows import Row
 from barnabas.exploration.observing.marks import PROBES
 from barnabas.testing.events import Event
 
-ONLY_PROGRESS: Final = "only progress is judged, because marked copies do not show in the outcome"
+ONLY_PROGRESS: Final = "only progress is judged, because the ids of the added records show in no output"
 
 _LATE_MS: Final = 3_000
 _OVERTAKEN_MIN: Final = 50
@@ -30,20 +30,27 @@ _OVERTAKEN_MIN: Final = 50
 
 
 def _copies(run: Ledger) -> list[Row]:
+    """Return the rows of the copies, without the records that the service wrote to the same topic."""
     backlog = run.service.backlog
     if not backlog:
         return []
-    return [row for row in run.inputs if row.record.event.number > backlog.number][: backlog.count]
+    later = [row for row in run.inputs if row.record.event.number > backlog.number]
+    return [row for row in later if row.record.event.kind != "stored"][: backlog.count]
 
 
-def _showing(run: Ledger, copies: list[Row]) -> dict[Event, int]:
-    """Return the trace of each topic and table that has the probes, with its most rows for one of them."""
-    showing = {}
-    for trace in run.outcome.traces if copies else ():
-        counts = [trace.offsets.count(copies[0].record.offset - back) for back in range(1, PROBES + 1)]
-        if all(counts):
-            showing[trace] = max(counts)
-    return showing
+def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
+    """Return the trace of each topic and table, with its number of rows for each of the last probes."""
+    backlog = run.service.backlog
+    if not backlog:
+        return {}
+    batches = [batch for batch in run.topic(backlog.topic).seeded if batch.number < backlog.number]
+    probes = [batch.offset + index for batch in batches for index in range(batch.count)][-PROBES:]
+    return {trace: [trace.offsets.count(offset) for offset in probes] for trace in run.outcome.traces}
+
+
+def _showing(run: Ledger) -> dict[Event, int]:
+    """Return the trace of each topic and table that has all probes, with its most rows for one of them."""
+    return {trace: max(counts) for trace, counts in _probe_counts(run).items() if counts and all(counts)}
 
 
 def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
@@ -75,32 +82,37 @@ def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> l
 
 def _text(run: Ledger, trace: Event, rows: list[Row], total: int, words: str) -> str:
     name, first = trace.table or run.name(trace.topic), run.record_text(rows[0].record)
-    return f"{name}: {len(rows)} of {total} marked copies {words}, first that of {first}"
+    return f"{name}: {len(rows)} of the {total} added records {words}, starting with {first}"
 
 
 def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
     subject, table, column, value = wrong.measure
-    what = "the count"
+    what = "the number of entries"
     if column:
-        what = f"the count with {column} {value[:40]}" if value else f"the sum of {column}"
+        what = f"{what} with {column} {value[:40]}" if value else f"the sum of {column}"
     values = f"{wrong.actual:.12g} instead of {wrong.expected:.12g}"
-    return f"{table or run.name(subject)}: after the copies, {what} is {values}"
+    return f"{table or run.name(subject)}: after the added records, {what} is {values}"
 
 
-def _erased(run: Ledger) -> list[Event]:
-    """Return the traces of the probes that are gone after the fault."""
-    remaining = {(trace.topic, trace.target, trace.table) for trace in _showing(run, _copies(run))}
-    return [
-        probe for probe in run.outcome.probes if (probe.topic, probe.target, probe.table) not in remaining
-    ]
+def _without_some_probes(run: Ledger) -> Iterator[Difference]:
+    """Yield each topic and table that lacks a probe, although it has another or had all at first."""
+    counts = _probe_counts(run)
+    partial = [trace for trace in counts if any(counts[trace]) and not run.roles.is_table(trace.topic)]
+    final = {(trace.topic, trace.target, trace.table): trace for trace in counts}
+    for earlier in (*run.outcome.probes, *partial):
+        trace = final.get((earlier.topic, earlier.target, earlier.table))
+        if not (trace and all(counts[trace])):
+            name, present = earlier.table or run.name(earlier.topic), len(set(trace.offsets if trace else ()))
+            text = f"{name} has only {present} of the ids, although {len(_copies(run))} records were added"
+            yield Difference(How.MISSING, text, earlier.target or earlier.topic, earlier.table)
 
 
 def loss(run: Ledger, backlog: Event) -> Observation:
     copies = _copies(run)
     if skipped := _skipped(run, backlog, copies):
         return skipped
-    showing = _showing(run, copies)
-    if not (showing or _erased(run)) and run.outcome.disproportions is None:
+    showing = _showing(run)
+    if not (showing or any(_without_some_probes(run))) and run.outcome.disproportions is None:
         return Unknown(ONLY_PROGRESS, applies=False)
     if run.outcome.unreadable:
         return Unknown(run.outcome.unreadable)
@@ -117,18 +129,18 @@ def loss(run: Ledger, backlog: Event) -> Observation:
 
 def _while_working(run: Ledger, showing: list[Event], copies: list[Row]) -> Holds | Unknown:
     if any(_overtaken(run, trace, copies) for trace in showing):
-        return Unknown("the service was still working, and had passed copies that it had not committed")
+        return Unknown("the run ended while the service was working on added records that it had left behind")
     present = set.intersection(*(set(trace.offsets) for trace in showing)) if showing else set()
     done = len(list(takewhile(lambda row: row.record.offset in present, copies)))
     if not done:
-        return Unknown("the service was still working, and no copy shows as done")
-    return Holds(f"in the first {done} of {len(copies)} copies")
+        return Unknown("the run ended before the service had finished the first of the added records")
+    return Holds(f"in the first {done} of {len(copies)} added records")
 
 
 def repetition(run: Ledger, backlog: Event) -> Observation:
     """Rows must never repeat. Requests and records may, but only after a rebalance or a restart."""
     copies = _copies(run)
-    showing = _showing(run, copies)
+    showing = _showing(run)
     joins = [join for join in run.after_hit("joined") if join.group in run.roles.groups]
     trouble = [*run.service.exits, *joins][:1]
     cause = "replayed" if run.is_replay() else "duplicates"
@@ -159,7 +171,7 @@ def repetition(run: Ledger, backlog: Event) -> Observation:
                 subject,
                 again[0],
                 harm=f"{_wrong_measure_text(run, wrong)}.",
-                sentence=f"Each copy adds {wrong.each:.12g}, and some were delivered again.",
+                sentence=f"Each added record adds {wrong.each:.12g}, and some were delivered again.",
                 table=table,
             )
     is_shown = showing or run.outcome.disproportions is not None
@@ -170,11 +182,9 @@ def differences(run: Ledger) -> Iterator[Difference]:
     if run.outcome.unreadable:
         return
     copies = _copies(run)
-    showing = _showing(run, copies)
+    showing = _showing(run)
     repeat = How.REPLAYED if run.is_replay() else How.REPEATED
-    for probe in _erased(run):
-        text = f"{probe.table or run.name(probe.topic)} no longer has rows that it had before the fault"
-        yield Difference(How.MISSING, text, probe.target or probe.topic, probe.table)
+    yield from _without_some_probes(run)
     for trace, rows_each in showing.items():
         for how, rows in (
             (How.MISSING, _absent(run, trace, copies)),
@@ -209,7 +219,6 @@ def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
                 harm=f"The service never gets {run.record_text(unsent[0])}.",
                 sentence=f"It went on from offset {position.offset}, but was never sent {len(unsent)} of the "
                 f"{len(copies)} records that were waiting.",
-                advice="Keep the same group id, and go on from exactly its committed offset.",
                 record=unsent[0],
             )
     return None
@@ -217,10 +226,6 @@ def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
 
 def _lost(run: Ledger, trace: Event, absent: list[Row], commit: Event, total: int) -> Verdict:
     row = absent[0]
-    if run.service.exits:
-        advice = "After a restart, handle every record from the committed offset on."
-    else:
-        advice = "Handle every record of a poll before its commit, and wait when a queue or buffer is full."
     return violation(
         run,
         "lost",
@@ -229,8 +234,7 @@ def _lost(run: Ledger, trace: Event, absent: list[Row], commit: Event, total: in
         *row.deliveries[:1],
         commit,
         harm=f"{_text(run, trace, absent, total, 'are missing')}.",
-        sentence=f"{run.commit_text(commit)}, and the copies before and after the missing ones are there.",
-        advice=advice,
+        sentence=f"{run.commit_text(commit)}, and the records before and after the missing ones are there.",
         table=trace.table,
         record=row.record,
     )

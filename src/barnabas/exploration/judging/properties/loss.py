@@ -27,7 +27,7 @@ from barnabas.exploration.judging.properties.result import (
 from barnabas.exploration.judging.rows import Row
 from barnabas.testing.events import Event
 
-NOT_COMMITTED: Final = "the input of the missing output is not committed"
+NOT_COMMITTED: Final = "the run ended before the service had written all its output and committed that input"
 
 
 def check(run: Ledger, base: Ledger) -> Result:
@@ -46,9 +46,10 @@ def blind_spot(run: Ledger) -> str:
     is_only_evidence = not outcome.written and (not run.outputs or (has_call_fault and run.roles.targets))
     for name in outcome.unchanged if is_only_evidence else outcome.unchanged_in_use:
         return (
-            f"{name} shows no change that is the same in each run without a fault. Empty it before the "
-            f"input is sent, and call settle before you clean up. If the service only reads it, "
-            f"give it the role input={name}"
+            f"the service left no visible change in {name}: two runs without a fault wrote no row or request "
+            "there that was the same in both, so a lost write would not show. If the service writes there, "
+            "empty it before the test sends its input, and call the test broker's settle method before you "
+            f"clean up. If the service only reads it, give it the role input={name}"
         )
     for group in run.roles.groups:
         is_service = any(topic not in run.roles.outputs for topic in run.roles.topics_of([group]))
@@ -71,7 +72,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     for topic in run.missing if run.disturbance.nature is Nature.RETRIED else ():
         yield _fewer_records(run, base, topic)
     if run.is_unread(run.roles.groups) and all(now.count >= due.count for now, due in run.beside_base()):
-        yield Unknown("some input was not read, and no output shows what became of the rest")
+        yield Unknown("the service read less input than without the fault, but wrote no less output")
 
 
 def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | None:
@@ -134,13 +135,12 @@ def _lost(run: Ledger, base: Ledger, account: Account, expected: Account) -> Ver
 def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdict:
     refusal = row.failures[-1].event if row.failures else None
     delivery = [sent for sent in row.deliveries if sent.number < commit.number][-1]
-    cause, evidence, advice = "lost", "that was refused and is stored nowhere", ""
+    cause, evidence = "lost", "the broker refused that record, and it is stored nowhere"
     if not refusal:
-        evidence = "that was never sent"
-        advice = "Commit no offset of a record whose work was dropped or cancelled."
+        evidence = "the service never sent that record"
     elif refusal.number < delivery.number:
         cause = "dropped_on_retry"
-        evidence = "that was refused, and not written when its input came again"
+        evidence = "the broker refused that record, and the service did not send it when its input came again"
     return violation(
         run,
         cause,
@@ -153,7 +153,6 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdic
         sentence=f"{run.commit_text(commit)}, but {evidence}.",
         link=link_of(run, account),
         record=row.record,
-        advice=advice,
     )
 
 
@@ -202,8 +201,7 @@ def _row_without_record(run: Ledger, account: Account, expected: Account) -> Ver
         account.sink,
         *trouble[:2],
         harm=f"A row of {stored[0].name} is stored, and its record of {run.name(account.sink)} is lost.",
-        sentence=f"It has {account.count} of {expected.count} records, and no row is marked as unsent.",
-        advice="Store the record in an outbox table, in the row's transaction, and send it from there.",
+        sentence=f"Only {account.count} of {expected.count} records arrived, and no row is marked as unsent.",
     )
 
 
@@ -232,8 +230,6 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
         harm=f"A record of {run.name(account.sink)}{key} is lost.",
         sentence="It was refused and is stored nowhere, and its producer never sent it again. "
         "This assumes that the producer did not report the error to its caller.",
-        advice="Check the result of each send. Keep a failed record for a retry, or report the error to "
-        "whoever supplied it.",
     )
 
 
@@ -244,12 +240,6 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
     if not (entry.stored or entry.refusals) and not all(base.topic(other).is_known for other in run.surplus):
         return None  # its name may be new in each run
     refusal = next(reversed(entry.refusals), None)
-    if groups and not run.is_finished(groups):
-        advice = "The consumer stopped or got stuck. Retry, or restart the client, after a retriable error."
-    elif refusal:
-        advice = "Check the result of each send, and keep the client's retries."
-    else:
-        advice = "The rest was never sent. Retry, or restart the client, after a retriable error."
     stored, due, name = run.topic(topic).count, base.topic(topic).count, run.name(topic)
     return violation(
         run,
@@ -261,7 +251,6 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
         *map(run.departure, groups),
         harm=f"{due - stored} record(s) of {name} never arrive.",
         sentence=f"Only {stored} of {due} records of {name} were stored.",
-        advice=advice,
         basis=Basis.FAILED_TEST,
     )
 
@@ -281,7 +270,6 @@ def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | No
         run.last_commit(account.groups),
         harm=f"The output for {run.record_text(changed[0])} is wrong.",
         sentence="Its value differs from that without the fault, and the test failed.",
-        advice="Commit no input whose result is only in memory, and restore state after a rebalance.",
         basis=Basis.FAILED_TEST,
     )
 
@@ -316,12 +304,12 @@ def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Un
         return Holds()
     if sum(map(len, run.dead_letters.values())) >= lacking and not run.is_unread(account.groups):
         return Holds(f"what is missing went to {', '.join(run.dead_letters)}")
-    short = f"{name} has {account.count} of {expected.count} records"
+    short = f"{name} got only {account.count} of its usual {expected.count} records"
     if not account.has_commits or run.is_finished(account.groups):
-        return Unknown(f"{short}, and no commit shows whether the rest would be sent again")
+        return Unknown(f"{short}, and no commit shows whether a restart would send the rest")
     if not _lacks_only_uncommitted(run, account, expected):
-        return Unknown(f"{short}, and the history does not show which committed input they are for")
+        return Unknown(f"{short}, and their keys do not show which committed input they are for")
     topics = [topic for topic in run.roles.topics_of(account.groups) if topic not in run.roles.internal]
     if not run.last_commit(account.groups) and any(run.base.topic(name).is_joined_first for name in topics):
-        return Unknown(f"{short}, and without a commit, a restart may begin at the end")
+        return Unknown(f"{short}, and without a commit, a restarted service may skip its input")
     return Unknown(NOT_COMMITTED)

@@ -36,7 +36,9 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     for account, expected in run.beside_base():
         yield _in_transactions(run, base, account, expected)
         if account.count > expected.count or (run.redelivery and account.count < expected.count):
-            yield Unknown(f"{run.name(account.sink)} may have got some twice, which the test may allow")
+            yield Unknown(
+                f"{run.name(account.sink)} may have got some records twice, which the test may allow"
+            )
         else:
             yield Holds()
     for topic in run.surplus:
@@ -121,14 +123,6 @@ def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
             pair = [first, batch]
             break
         seen.update(dict.fromkeys(batch.records, batch))
-    if run.redelivery:
-        advice = "Its input came again, so make the effect idempotent or use transactions."
-    elif any(batch.producer == "idempotent" for batch in stored):
-        advice = (
-            "The producer is idempotent, so the application sent them again. Leave retries to the client."
-        )
-    else:
-        advice = "Turn on enable.idempotence."
     has_expired = run.disturbance.restarts_broker and any(batch.detail == OLD_TIMESTAMPS for batch in stored)
     return violation(
         run,
@@ -137,8 +131,7 @@ def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
         run.redelivery,
         *pair,
         harm=f"Records of {run.name(topic)} were stored twice.",
-        sentence=f"It has {run.topic(topic).count} instead of {base.topic(topic).count}.",
-        advice="" if has_expired else f"{advice} If duplicates are allowed, let the test allow them.",
+        sentence=f"The topic has {run.topic(topic).count} records instead of {base.topic(topic).count}.",
         basis=Basis.FAILED_TEST,
     )
 

@@ -36,7 +36,7 @@ def _check_account(run: Ledger, base: Ledger, account: Account) -> Observation:
     if run.disturbance.nature is Nature.INPUT and run.disturbance.topic == account.sink:
         return _across_partitions(run, base, account.sink)
     if not account.has_commits or not any(row.due for row in account.rows):
-        return Unknown(f"the records of {run.name(account.sink)} cannot be linked to their input")
+        return Unknown(f"the keys of {run.name(account.sink)} do not show which input each record is for")
     if run.may_be_diverted(account):
         return Unknown("some records went another way, and a retry topic reorders by design", applies=False)
     return _within_keys(run, base, account)

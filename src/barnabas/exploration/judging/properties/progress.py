@@ -28,6 +28,7 @@ _SILENT_MS: Final = 8_000
 
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 15_000
+_POLL_IN_TIME: Final = "Take fewer records with each poll, and finish them within max.poll.interval.ms."
 
 UNSETTLED: Final = "the service still had lag when the run ended"
 
@@ -174,20 +175,8 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         harm=f"The service is stuck at {run.record_text(row.record)}.",
         sentence=f"{run.group_text(group)} {evidence}.",
         record=row.record,
-        advice=_stuck_advice(run, has_left=left is not None, is_rereading=is_rereading),
+        advice=_POLL_IN_TIME if left and is_overdue else "",
     )
-
-
-def _stuck_advice(run: Ledger, *, has_left: bool, is_rereading: bool) -> str:
-    if is_rereading and not has_left:
-        return "Skip a record that is already done, and send one that always fails to a dead letter topic."
-    if has_left or (run.service.backlog and not run.service.exits):
-        return "Take fewer records with each poll, and finish them within max.poll.interval.ms."
-    if run.service.exits:
-        return "A restart must cope with what the last process left, such as a lock or a row that is stored."
-    if run.service.failures:
-        return "After an error, reconnect and retry that record, or exit so that the service is restarted."
-    return "After a rebalance or an error from Kafka, poll again, or exit so that the service is restarted."
 
 
 def _activity(run: Ledger, group: str) -> list[Event]:

@@ -12,7 +12,7 @@ from barnabas.exploration.judging.roles import Roles
 from barnabas.exploration.observing.history import History, Record
 from barnabas.testing.events import Event
 
-NO_EFFECT: Final = "the service has no effect that exploration can see"
+NO_EFFECT: Final = "the service wrote no record, row or request that Barnabas can read"
 
 
 class Basis(Enum):
@@ -38,7 +38,7 @@ class Verdict:
         events: the decisive ones, with their real names.
         link: the input topics, separated by `|`, and the sink that it takes to be cause and effect.
         table: of the observer in `subject`, if the harm is there.
-        advice: replaces the usual fix of the cause.
+        advice: the fix, where the property's own evidence shows what to change.
         merged: the run's other verdicts that it explains, and which are not reported by themselves.
         record: of the row that shows it, if that is known.
         histories: of the run, and of the run without a fault.

@@ -29,8 +29,6 @@ from barnabas.exploration.judging.properties.result import (
 from barnabas.testing.events import Event
 from barnabas.testing.outcome.rows import Scalar
 
-COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
-
 _COLUMNS_MAX: Final = 5
 _VALUE_CHARS_MAX: Final = 40
 
@@ -138,7 +136,7 @@ def _worst(tables: Iterable[Iterable[Harm]]) -> list[Harm]:
     return sorted(filter(None, worst), key=needs_test)
 
 
-def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str, advice: str) -> Verdict:
+def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str) -> Verdict:
     entry, service = input_of(run, harm.row), run.service
     return violation(
         run,
@@ -153,7 +151,6 @@ def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str, advice: str) ->
         *(service.failed_calls[-1:] if cause == "lost" else ()),
         harm=f"{harm.text}.",
         sentence=sentence,
-        advice=advice,
         link=("|".join(run.roles.topics_of(run.roles.groups)), harm.norm.observer),
         table=harm.norm.name,
         record=entry.record if entry else None,
@@ -161,23 +158,15 @@ def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str, advice: str) ->
     )
 
 
-def _loss_advice(run: Ledger) -> tuple[str, str]:
-    """Return what the service met, and the fix for losing work at that."""
+def _trouble(run: Ledger) -> str:
+    """Return what the service met."""
     if run.service.failed_calls:
-        return "a call had failed", (
-            "If a call fails, do not commit: retry its whole transaction until it succeeds, exit, or use a "
-            "dead letter topic."
-        )
+        return "a call had failed"
     if run.service.exits:
-        return "a restart", (
-            "Commit an offset, or note a record as done, only once all its work is stored. After a restart, "
-            "go on from exactly the committed offset."
-        )
+        return "a restart"
     if run.service.lost_responses:
-        return "a response was lost", "When a connection breaks, repeat the whole transaction on the new one."
-    if run.service.refusals:
-        return "a send was refused", "If a send fails, do not commit before the rest of the work is done."
-    return "the fault", "Commit no offset of a record whose work was dropped or cancelled, as at a rebalance."
+        return "a response was lost"
+    return "a send was refused" if run.service.refusals else "the fault"
 
 
 def _is_set_aside(run: Ledger, found: TableDifference) -> bool:
@@ -202,7 +191,7 @@ def loss(run: Ledger) -> Iterator[Observation]:
     commits = [row.commit for group in run.committers for row in run.rows[group] if row.commit]
     commit = max(commits, key=lambda event: event.number, default=None)
     if not (commit and outcome.final and run.is_finished(run.committers, before=outcome.final)):
-        yield Unknown(f"{harms[0].text}, and no commit shows that the service was done")
+        yield Unknown(f"{harms[0].text}, and no commit shows that the service had finished its work")
         return
     if run.dead_letters and all(_is_set_aside(run, found) for found in outcome.differences):
         yield Holds(f"what is missing went to {', '.join(run.dead_letters)}")
@@ -217,13 +206,11 @@ def _lost(run: Ledger, harm: Harm, commit: Event) -> Verdict:
     # A group that never commits would get its input again, and a usual output may have a dead letter.
     if len(run.committers) < len(run.roles.groups) or run.dead_letters:
         harm = harm._replace(basis=Basis.FAILED_TEST)
-    trouble, advice = _loss_advice(run)
-    lost = _verdict(
-        run, "lost", harm, f"{run.commit_text(commit)}, and had no input left after {trouble}.", advice
-    )
+    sentence = f"{run.commit_text(commit)}, and had no input left to read after {_trouble(run)}."
+    lost = _verdict(run, "lost", harm, sentence)
     if run.service.failed_calls and commit.number < run.service.failed_calls[0].number:
         sentence = f"{run.commit_text(commit)} before the call that failed."
-        return replace(lost, cause="early_commit", sentence=sentence, advice=COMMIT_LAST, merged=(lost,))
+        return replace(lost, cause="early_commit", sentence=sentence, merged=(lost,))
     return lost
 
 
@@ -247,4 +234,5 @@ def repetition(run: Ledger) -> Iterator[Observation]:
         return
     for harm in harms if run.disturbance.nature is not Nature.INPUT and run.roles.groups else ():
         cause = "replayed" if run.is_replay(keys_in(run, [harm.row])) else "duplicates"
-        yield _verdict(run, cause, harm, f"{why}, and the work took effect again.", "")
+        ending = "the work took effect again" if harm.basis is Basis.FAULT else "the test failed"
+        yield _verdict(run, cause, harm, f"{why}, and {ending}.")

@@ -129,9 +129,6 @@ def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
     harm, evidence = "The result is wrong", "failed the test"
     if groups.issubset(run.committers) and not run.is_finished(groups):
         harm, evidence = "The service stops", "stopped or got stuck"
-    advice = ""
-    if run.disturbance.aborts_input and all(sent.isolation == "read_committed" for sent in entry.deliveries):
-        advice = "It asks for read_committed. Expect gaps, and check that its client drops aborted records."
     return violation(
         run,
         run.disturbance.label,
@@ -142,6 +139,5 @@ def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
         run.departure(min(groups)),
         harm=f"{harm} when {run.name(topic)} has {run.disturbance.unusual}.",
         sentence=f"{run.group_text(min(groups))} {evidence}.",
-        advice=advice,
         basis=Basis.FAILED_TEST,
     )
