@@ -28,6 +28,7 @@ from barnabas.handlers.controller.memory_connection import MemoryConnection
 from barnabas.handlers.controller.services import ControllerServices
 from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.strict import strict_routes
+from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.metadata.formatting import open_log_dirs, read_bootstrap_checkpoint
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.metadata_log import MetadataLog
@@ -111,6 +112,7 @@ class ControllerNode:
             opened.callback(self.controller.abandon)
             self.controller.load(read_bootstrap_checkpoint(disk, path))
             self.controller.start()
+            warn_of_hidden(settings, self.controller.broker_configs())
             self._serve(formatted.cluster_id, endpoint)
             self._opened = opened.pop_all()
 

@@ -27,6 +27,7 @@ from barnabas.net.listener import Listener
 from barnabas.net.reactor import Reactor
 from barnabas.net.tls_config import CertificateDateError, ClientAuth, TlsConfig, TlsConfigError
 from barnabas.server import component_configs as configs
+from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.server.log_moves import LogMoves
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.storage.log_manager import LogManager
@@ -100,6 +101,7 @@ class DynamicConfigs:
         """Apply the stored dynamic configs, and have `check_listeners` validate future changes."""
         self._controller.check_listeners = self.check_listeners
         self._warn_ignored(self._controller.image.configs)
+        warn_of_hidden(self._settings, self._controller.broker_configs())
         self._renew_tls(self.current(), at_startup=True)
         self._apply()
         self._register_cordoned()

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.base.clock import SystemClock
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode, ProtocolError
 from barnabas.base.limits import REFUSED_ENTRIES_MAX
+from barnabas.config.definitions import describe_cluster_default
 from barnabas.config.settings import Settings
+from barnabas.controller.config_changes import ELR_FEATURE
 from barnabas.coordinator.classic.group import ClassicGroup
 from barnabas.coordinator.groups import member_requests
 from barnabas.coordinator.model.group import GroupClient
@@ -27,6 +29,7 @@ from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import parse_header
 from barnabas.server.broker import Broker
+from barnabas.server.hidden_settings import hidden_settings
 from barnabas.testing import odd_input
 from barnabas.testing.events import Event, Kind
 from barnabas.testing.fault_context import (
@@ -82,6 +85,7 @@ class FaultBroker(Broker):
         super().__init__(settings, clock=clock, dispatcher_type=FaultDispatcher)
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
+        self._dispatcher.static_settings = settings
         self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
         self._dispatcher.compacts = settings.boolean("log.cleaner.enable")
         self._dispatcher.restart = self._restart if may_restart else None
@@ -209,10 +213,11 @@ class FaultDispatcher(Dispatcher):
     The internal listener is exempt, except from the faults that change a topic's input.
 
     Attributes:
-        reactor, compact, compacts, restart: set by `FaultBroker`.
+        reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
     """
 
     reactor: Reactor
+    static_settings: Settings
     compact: Callable[[], None]
     compacts: bool
     restart: Callable[[], None] | None = None
@@ -289,6 +294,8 @@ class FaultDispatcher(Dispatcher):
                 return self.recent.state(self.services.image)
             case [("clear_traffic", True)]:
                 self.recent.clear()
+            case [("stored_configs", True)]:
+                return self._stored_configs()
             case [("clean_logs", True)]:
                 pending = list(pending_cleanup(self.services, compacts=self.compacts))
                 self.compact()
@@ -304,6 +311,18 @@ class FaultDispatcher(Dispatcher):
             "requests": {messages.BY_KEY[key].name: count for key, count in self._requests.items()},
             "errors": self.recent.errors,
             "fetches": list(self.recent.fetches.values()),
+        }
+
+    def _stored_configs(self) -> dict[str, Any]:
+        configs = self.services.controller.broker_configs()
+        by_resource = {str(self.services.node_id): configs.broker, "": configs.cluster}
+        return {
+            "values": {
+                resource: {entry.name: entry.value for entry in describe_cluster_default(values)}
+                for resource, values in by_resource.items()
+            },
+            "hidden": hidden_settings(self.static_settings, configs),
+            "has_elr": bool(self.services.image.features.get(ELR_FEATURE)),
         }
 
     def _add_rule(self, fields: Mapping[str, Any]) -> None:

@@ -54,6 +54,7 @@ from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, in_thread, now_s,
 from barnabas.testing.proxy import Proxy
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 from barnabas.testing.service import Service
+from barnabas.testing.stored_configs import MIN_ISR, StoredConfigs, stored_on
 
 if TYPE_CHECKING:
     from barnabas.testing.schemas import Schemas
@@ -207,6 +208,8 @@ class KafkaBase:
             cleanup.callback(remove_tree, str(root))
             cleanup.callback(self._nodes.clear)
             self._owner, self._used = os.getpid(), inspection.Used()
+            min_isr = (self._config | self._controller_config).get(MIN_ISR, 1)
+            self._stored = StoredConfigs(self._nodes, self._client, min_isr)
             given = set(self._config).union(self._controller_config, *self._own_configs.values())
             ignored = self._start_nodes(root, cleanup)
             self._warnings = no_effect_warnings(ignored, given)
@@ -262,7 +265,7 @@ class KafkaBase:
         with self._client() as client:
             kept = self._kept_topics
             deleted = {one.topic_id for one in client.topics() if not one.internal and one.name not in kept}
-            clearing.clear(client, self._passwords, self._config, kept)
+            clearing.clear(client, self._passwords, self._config | self._controller_config, kept)
         self._wait_until_gone(deleted)
         self._apply_seed()
 
@@ -280,6 +283,7 @@ class KafkaBase:
         for node in self.brokers:  # after the others, so that replicas can take over
             if node._changes:
                 node._restart({})
+        self._stored.undo()
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
         """Start the processes; return each ignored setting with the reason."""
@@ -301,6 +305,7 @@ class KafkaBase:
         for number in range(self._size):
             node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
             self._nodes.append(node)
+            node._make_way = partial(self._stored.make_way, [node])
             node.log_dirs += [root / f"{node.node_id}-{more + 1}" for more in range(1, self._log_dirs)]
             if self._container:
                 host, port = self._container
@@ -795,7 +800,8 @@ class KafkaBroker(KafkaBase):
     def restart(self, config: Mapping[str, object] | None = None) -> None:
         """Restart with the same port and data, and with changes to its settings. See `Node.restart`."""
         changes, (node,) = changed_settings(config), self.brokers
-        self._warnings = warn_of_ignored(node._restart({**node._changes, **changes}), changes)
+        ignored = node._restart({**node._changes, **changes})
+        self._warnings = warn_of_ignored(ignored | self._stored.make_way([node], changes), changes)
 
     def pause(self) -> AbstractContextManager[object]:
         """Freeze the broker, connections open, until `resume` or the end of a `with` block."""
@@ -839,9 +845,11 @@ class KafkaCluster(KafkaBase):
         ignored = self._start_brokers(root, cleanup, shared, self._wait_for_metadata)
         self._wait_for_metadata(*self._nodes)
         unused = set(not_applied).union(*self._own_configs.values())
-        return {key: why for key, why in ignored.items() if key in unused} | {
-            key: why for key, why in not_applied.items() if key in self._controller_config
-        }
+        found = {key: why for key, why in ignored.items() if key in unused}
+        found |= {key: why for key, why in not_applied.items() if key in self._controller_config}
+        for node in self._nodes:
+            found |= stored_on(node)["hidden"]
+        return found
 
     def restart(self, config: Mapping[str, object] | None = None) -> None:
         """Restart the brokers one at a time, and then the controller if there are settings to change."""
@@ -852,7 +860,8 @@ class KafkaCluster(KafkaBase):
             if all(one.is_running for one in self._nodes):
                 self.wait_until_in_sync()
         unused = self._controller._restart({**self._controller._changes, **changes}) if changes else {}
-        self._warnings = warn_of_ignored(ignored, changes.keys() & unused.keys())
+        hidden = self._stored.make_way(self._nodes, changes)
+        self._warnings = warn_of_ignored(ignored | hidden, changes.keys() & (unused | hidden).keys())
 
     def recover(self) -> None:
         """As for a broker. The controller's settings are also the declared ones again."""

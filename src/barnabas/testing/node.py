@@ -83,6 +83,7 @@ class Node:
         self.faults = Faults(lambda: [self])
         self._config: Mapping[str, object] = {}
         self._changes: Mapping[str, object] = {}
+        self._make_way: Callable[[Mapping[str, object]], dict[str, str]] = lambda _: {}
         self._warnings: list[str] = []
         self._log_path = root / f"{node_id}.log"
         self._on_change = on_change
@@ -151,10 +152,12 @@ class Node:
 
         Args:
             config: settings to change, until `recover` or `reset`. If the broker refuses them, it starts
-                with its previous ones, and this raises StartupError.
+                with its previous ones, and this raises StartupError. They replace dynamic configs with the
+                same keys. `min.insync.replicas` has one value in a cluster, so it changes on all brokers.
         """
         changes = changed_settings(config)
-        self._warnings = warn_of_ignored(self._restart({**self._changes, **changes}), changes)
+        ignored = self._restart({**self._changes, **changes})
+        self._warnings = warn_of_ignored(ignored | self._make_way(changes), changes)
 
     def _restart(self, changes: Mapping[str, object]) -> dict[str, str]:
         """Restart with these changes to the declared settings; return why settings are ignored."""

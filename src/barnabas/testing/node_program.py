@@ -18,6 +18,7 @@ from barnabas.config.settings import load_settings
 from barnabas.config.sources import SettingsError, SettingSource
 from barnabas.config.status import APPLIED
 from barnabas.protocol import messages
+from barnabas.server import hidden_settings
 from barnabas.server.broker import StartError
 from barnabas.server.controller_node import ControllerServer
 from barnabas.system import disk, file_calls
@@ -81,6 +82,8 @@ def run(channel: socket.socket) -> None:
         os.dup2(log.fileno(), 2)
     sys.stderr = open(2, "w", 1, "utf-8", "backslashreplace", closefd=False)  # noqa: SIM115
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    # After a restart, the test process replaces the stored values, and warns of any that remain.
+    logging.getLogger(hidden_settings.__name__).disabled = True
 
     def start() -> MetricsProcess | None:
         server.start()

@@ -1,0 +1,99 @@
+"""Makes the settings of a restart apply where a stored dynamic config would hide them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from barnabas.base.errors import ErrorCode
+from barnabas.client import configs
+from barnabas.client.cluster import Cluster
+from barnabas.client.errors import BrokerError
+from barnabas.metadata.image import ConfigResourceType
+from barnabas.testing.node import Node
+from barnabas.testing.node_settings import config_texts
+from barnabas.testing.processes import wait_while
+
+MIN_ISR: Final = "min.insync.replicas"
+_ALL_BROKERS: Final = ""
+
+
+def stored_on(node: Node) -> dict[str, Any]:
+    """Return a broker's view: `values` by resource name, the `hidden` settings, and `has_elr`."""
+    return dict(node._admin_command("faults", stored_configs=True))
+
+
+class StoredConfigs:
+    """Changes the dynamic configs of a test's brokers, only for keys that a restart was given.
+
+    Args:
+        nodes: all brokers.
+        connect: returns a client of one broker.
+        declared_min_isr: the value that the controller stored when it first started.
+    """
+
+    def __init__(
+        self, nodes: Sequence[Node], connect: Callable[[Node], Cluster], declared_min_isr: object
+    ) -> None:
+        self._nodes = nodes
+        self._connect = connect
+        self._declared_min_isr = str(declared_min_isr)
+        self._written: set[tuple[Node, str, str]] = set()
+        """The broker, resource name and key of each value that `undo` has to take back."""
+
+    def make_way(self, restarted: Sequence[Node], changes: Mapping[str, object]) -> dict[str, str]:
+        """Let changed settings take effect on restarted brokers. Return why some of them are still hidden."""
+        hidden: dict[str, str] = {}
+        for node in restarted if changes else ():
+            for key, text in config_texts(changes).items():
+                self._make_way(node, key.strip(), text, is_for_all=len(restarted) == len(self._nodes))
+            hidden |= {key: why for key, why in stored_on(node)["hidden"].items() if key in changes}
+        return hidden
+
+    def _make_way(self, node: Node, key: str, text: str, *, is_for_all: bool) -> None:
+        stored, own = stored_on(node), str(node.node_id)
+        if key not in stored["values"][own] and key not in stored["values"][_ALL_BROKERS]:
+            return
+        if key == MIN_ISR and stored["has_elr"]:  # all brokers must share one stored value (KIP-966)
+            self._written.add((node, _ALL_BROKERS, key))
+            self._store(node, _ALL_BROKERS, key, text)
+        elif key in stored["values"][_ALL_BROKERS] and not is_for_all:  # the other brokers keep that value
+            self._written.add((node, own, key))
+            self._store(node, own, key, text)
+        else:
+            for resource, values in stored["values"].items():
+                if key in values:
+                    self._store(node, resource, key, None)
+
+    def undo(self) -> None:
+        """Take back the values that `make_way` stored. Those that it deleted stay deleted."""
+        for node, resource, key in list(self._written):
+            self._store(node, resource, key, self._declared_min_isr if resource == _ALL_BROKERS else None)
+            self._written.remove((node, resource, key))
+
+    def _store(self, node: Node, resource: str, key: str, text: str | None) -> None:
+        """Set a dynamic config, or delete it for None, and wait until the brokers that it affects know."""
+        operation = configs.Operation.DELETE if text is None else configs.Operation.SET
+        change = configs.Alteration(operation=operation, name=key, value=text)
+        try:
+            with self._connect(node) as client:
+                configs.alter(
+                    client, configs.Resource(kind=ConfigResourceType.BROKER, name=resource), [change]
+                )
+        except BrokerError as error:
+            if error.code != ErrorCode.INVALID_REQUEST:
+                raise
+            return  # such as a thread count that more than doubles; the setting is reported as hidden
+        for affected in self._nodes if resource == _ALL_BROKERS else [node]:
+            if affected.is_running:
+                wait_while(partial(_outdated, affected, resource, key, text))
+
+
+def _outdated(node: Node, resource: str, key: str, text: str | None) -> str | None:
+    values = stored_on(node)["values"][resource]
+    if text is None:
+        is_current = key not in values
+    else:
+        is_current = key in values and values[key] in (text, None)  # a password is not returned
+    return None if is_current else f"broker {node.node_id} has the previous dynamic {key}"
