@@ -4,7 +4,10 @@ import subprocess
 
 import pytest
 
+from barnabas.client import configs
+from barnabas.client.cluster import Cluster
 from barnabas.handlers.routes import ROUTES
+from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.protocol.releases import RELEASES, find_release
 from barnabas.testing import KafkaBroker
@@ -107,3 +110,12 @@ def test_a_java_consumer_with_the_new_protocol_has_the_same_outcome(brokers):
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         outcomes.append(("x" in done.stdout.splitlines(), "UnsupportedVersionException" in done.stderr))
     assert outcomes in ([(True, False)] * 2, [(False, True)] * 2)
+
+
+def test_the_same_dynamic_defaults_are_stored(brokers):
+    stored = []
+    for port in brokers:
+        with Cluster([("127.0.0.1", port)]) as client:
+            found = configs.describe(client, configs.Resource(kind=ConfigResourceType.BROKER, name=""))
+        stored.append({one.name: one.value for one in found})
+    assert stored[1] == stored[0]

@@ -196,3 +196,30 @@ def test_a_setting_that_cannot_apply_is_refused():
     member += ["controller.listener.names=CONTROLLER", "listeners=PLAINTEXT://127.0.0.1:0"]
     with pytest.raises(SettingsError, match="besides the inter-broker listener"):
         load_settings(overrides=[*member, "compatibility.kafka.version=3.6"])
+
+
+def min_isr_of(kafka):
+    with Cluster([("127.0.0.1", kafka.brokers[0].port)]) as client:
+        topic = configs.Resource(kind=ConfigResourceType.TOPIC, name="a")
+        (found,) = configs.describe(client, topic, keys=["min.insync.replicas"])
+    return found.value, found.source
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("kind", "release"), [(KafkaBroker, "3.6"), (KafkaCluster, "3.6"), (KafkaBroker, "4.0")]
+)
+def test_a_release_without_elr_stores_no_min_insync_replicas(kind, release):
+    with kind(kafka_version=release, topics="a") as kafka:
+        assert min_isr_of(kafka) == ("1", "default")
+        with kafka._client() as client:
+            change = configs.Alteration(
+                operation=configs.Operation.SET, name="min.insync.replicas", value="3"
+            )
+            configs.alter(client, configs.Resource(kind=ConfigResourceType.BROKER, name="1"), [change])
+        kafka.reset()
+        assert min_isr_of(kafka) == ("1", "default")
+        kafka.restart(config={"min.insync.replicas": 2})
+        assert min_isr_of(kafka) == ("2", "static")
+    with KafkaBroker(kafka_version="4.1", topics="a") as kafka:
+        assert min_isr_of(kafka) == ("1", "all brokers")

@@ -57,9 +57,22 @@ class NodeIdentity:
     is_broker: bool = True
 
 
+def _release_has_elr(node: NodeIdentity) -> bool:
+    if (release := node.static_configs.get("compatibility.kafka.version")) is None:
+        return True
+    from barnabas.protocol.releases import find_release  # noqa: PLC0415 - rarely needed
+
+    return find_release(release).capped_level(ELR_FEATURE, 1) > 0
+
+
 def first_records(features: Sequence[VersionedRecord], node: NodeIdentity) -> list[VersionedRecord]:
-    """Return a new metadata log's first records: features and, for ELR, min.insync.replicas (KIP-966)."""
+    """Return a new metadata log's first records: features and, for ELR, min.insync.replicas (KIP-966).
+
+    A node that is limited to a Kafka release without ELR leaves ELR off, and so stores no config.
+    """
     records = list(features)
+    if not _release_has_elr(node):
+        records = [record for record in records if getattr(record.message, "name", None) != ELR_FEATURE]
     levels = {r.message.name: r.message.feature_level for r in records if r.type_name == "FeatureLevelRecord"}
     if levels.get(ELR_FEATURE):
         records.append(

@@ -30,12 +30,17 @@ def _ignoring(*codes: ErrorCode) -> Iterator[None]:
 
 
 def clear(
-    client: Cluster, kept_users: Collection[str], config: Mapping[str, object], kept_topics: Collection[str]
+    client: Cluster,
+    kept_users: Collection[str],
+    config: Mapping[str, object],
+    kept_topics: Collection[str],
+    *,
+    has_elr: bool = True,
 ) -> None:
     """Abort transactions; delete quotas, dynamic configs, ACLs, groups, and users and topics not `kept_*`."""
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))
-    _clear_configs(client, str(config.get(_MIN_ISR, 1)))
+    _clear_configs(client, str(config.get(_MIN_ISR, 1)) if has_elr else None)
     with _ignoring(ErrorCode.SECURITY_DISABLED):
         security.delete_acls(client, [AclFilter()])
     for user, mechanisms in security.list_users(client).items():
@@ -50,16 +55,17 @@ def clear(
         wait_while(partial(_delete_group, client, group.group_id))
 
 
-def _clear_configs(client: Cluster, min_isr: str) -> None:
+def _clear_configs(client: Cluster, min_isr: str | None) -> None:
+    """Delete the dynamic configs. With ELR, `min_isr` replaces the one that cannot be deleted (KIP-966)."""
     brokers = ["", *map(str, client.broker_ids())]
     resources = [configs.Resource(kind=ConfigResourceType.BROKER, name=name) for name in brokers]
     for resource in resources + configs.list_resources(client, [ConfigResourceType.GROUP]):
         changes = [
             configs.Alteration(operation=configs.Operation.DELETE, name=one.name, value=None)
             for one in configs.describe(client, resource)
-            if one.is_altered(resource.kind) and one.name != _MIN_ISR
+            if one.is_altered(resource.kind) and (min_isr is None or one.name != _MIN_ISR)
         ]
-        if not resource.name:  # the cluster's value cannot be deleted (KIP-966)
+        if min_isr is not None and not resource.name:
             changes.append(configs.Alteration(operation=configs.Operation.SET, name=_MIN_ISR, value=min_isr))
         if changes:
             configs.alter(client, resource, changes)

@@ -265,7 +265,8 @@ class KafkaBase:
         with self._client() as client:
             kept = self._kept_topics
             deleted = {one.topic_id for one in client.topics() if not one.internal and one.name not in kept}
-            clearing.clear(client, self._passwords, self._config | self._controller_config, kept)
+            config, has_elr = self._config | self._controller_config, stored_on(self._nodes[0])["has_elr"]
+            clearing.clear(client, self._passwords, config, kept, has_elr=has_elr)
         self._wait_until_gone(deleted)
         self._apply_seed()
 
