@@ -221,16 +221,18 @@ def test_stored_acls_without_an_authorizer_are_logged_as_not_enforced(caplog):
         assert "the stored ACLs are not enforced" in caplog.text
 
 
-def test_startup_warns_of_each_static_setting_that_a_stored_config_hides(caplog):
-    secret = "listener.name.x.ssl.keystore.password"
-    with started(settings_of(data_dir="d")) as (_, services):
+def test_startup_warns_of_each_static_setting_that_a_stored_config_hides(caplog, tmp_path):
+    tls = [f"{key}={value}" for key, value in Certificates(tmp_path).broker_overrides().items()]
+    tls.append("listeners=SSL://127.0.0.1:0")
+    secret = "listener.name.ssl.ssl.key.password"
+    with started(settings_of(*tls, data_dir="d")) as (_, services):
         stored = {"log.retention.ms": "5", "log.roll.ms": "3600000", "message.max.bytes": "2000"}
         alter(services, ConfigResourceType.BROKER, "", stored | {"log.retention.bytes": "7"})
         alter(services, ConfigResourceType.BROKER, "1", {"message.max.bytes": "1000", secret: "stored-word"})
-    hidden = "min.insync.replicas=3", "log.retention.hours=1", "ssl.keystore.password=static-word"
-    with started(settings_of(*hidden, "log.roll.hours=1", "message.max.bytes=1000", data_dir="d")):
+    hidden = "min.insync.replicas=3", "log.retention.hours=1", "ssl.key.password=static-word"
+    with started(settings_of(*tls, *hidden, "log.roll.hours=1", "message.max.bytes=1000", data_dir="d")):
         warned = {text.split()[2]: text for text in caplog.messages if text.startswith("the static ")}
-    assert warned.keys() == {"min.insync.replicas", "log.retention.hours", "ssl.keystore.password"}
+    assert warned.keys() == {"min.insync.replicas", "log.retention.hours", "ssl.key.password"}
     assert "min.insync.replicas=1, which is stored for all brokers" in warned["min.insync.replicas"]
-    assert f"{secret}, which is stored for this broker" in warned["ssl.keystore.password"]
+    assert f"{secret}, which is stored for this broker" in warned["ssl.key.password"]
     assert "-word" not in caplog.text
