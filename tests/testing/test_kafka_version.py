@@ -17,6 +17,7 @@ from barnabas.config.sources import SettingsError
 from barnabas.handlers.api.api_18_api_versions import SUPPORTED_FEATURES
 from barnabas.handlers.routes import ROUTES
 from barnabas.metadata.image import ConfigResourceType
+from barnabas.protocol import frames
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.releases import RELEASES, find_release
@@ -223,3 +224,29 @@ def test_a_release_without_elr_stores_no_min_insync_replicas(kind, release):
         assert min_isr_of(kafka) == ("2", "static")
     with KafkaBroker(kafka_version="4.1", topics="a") as kafka:
         assert min_isr_of(kafka) == ("1", "all brokers")
+
+
+def send_header(port, key, version, client_id):
+    with Wire(port) as wire:
+        wire.ask(m.ApiVersionsRequest(client_software_name="relic", client_software_version="0.9"), 3)
+        header = bytes(frames.encode_request_header(key, version, 7, client_id))
+        wire.sock.sendall(len(header).to_bytes(4, "big") + header)
+        assert wire.hung_up()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("options", [{"kafka_version": "3.6"}, {}])
+def test_the_log_and_the_report_name_a_client_that_sends_a_removed_version(options):
+    why = "CreateTopics v0 is not served: Kafka 4.0 removed this version"
+    with KafkaBroker(**options) as kafka:
+        port = kafka.brokers[0].port
+        for key, version in (ApiKey.CREATE_TOPICS, 99), (ApiKey.CREATE_TOPICS, -1), (ApiKey.SHARE_FETCH, 0):
+            send_header(port, key, version, "other")
+        assert "Kafka 4.0 removed" not in kafka.log
+        for _ in range(25):  # more than the log takes in a minute
+            send_header(port, ApiKey.CREATE_TOPICS, 0, "earlier")
+        assert f"client 'earlier' (relic 0.9): {why}" in kafka.log
+        kafka.clear_report()
+        kafka.faults.add_partitions("a")  # this rule decodes CreateTopics early
+        send_header(port, ApiKey.CREATE_TOPICS, 0, "app")
+        assert f"CreateTopics from 'app': connection closed: {why}" in kafka.report()

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
-from barnabas.base.limits import INLINE_ENTRIES_MAX, REFUSED_ENTRIES_MAX
+from barnabas.base.limits import INLINE_ENTRIES_MAX, KEPT_NAME_CHARS_MAX, REFUSED_ENTRIES_MAX
 from barnabas.fetch.session_cache import closes_session
 from barnabas.handlers import fast_path
 from barnabas.handlers.api import api_18_api_versions
@@ -104,7 +104,7 @@ class Dispatcher:
         received_us = services.clock.monotonic_us()
         header = frames.decode_request_header(frame)
         api_key, api_version, _, _, body_offset = header
-        served = self._served.get((api_key, api_version)) or self._served_to(connection, api_key, api_version)
+        served = self._served.get((api_key, api_version)) or self._served_for(connection, header)
         context = self._make_context(services, connection, served, header, received_us)
         if served.decode is None:
             context.api_version = 0
@@ -135,6 +135,16 @@ class Dispatcher:
             if one is not None and api_key in (None, key[0])
         ]
 
+    def _served_for(self, connection: "ClientConnection", header: frames.RequestHeader) -> ServedVersion:
+        """As `_served_to`, but the ProtocolError names the client, which only sees its connection close."""
+        try:
+            return self._served_to(connection, header.api_key, header.api_version)
+        except ProtocolError as error:
+            client = f"client {header.client_id[:KEPT_NAME_CHARS_MAX]!r}"
+            if software := connection.context:
+                client += f" ({software.name} {software.version})"
+            raise ProtocolError(f"{client}: {error}") from error
+
     def _served_to(self, connection: "ClientConnection", api_key: int, api_version: int) -> ServedVersion:
         """As `_served_version`, but a version beyond the connection's Kafka release is not supported."""
         release = self.services.release_for(connection)
@@ -156,7 +166,7 @@ class Dispatcher:
             raise ProtocolError(f"api key {api_key} is not served")
         if api_version not in route.versions:
             if api_key != ApiKey.API_VERSIONS:
-                raise ProtocolError(f"{route.spec.name} v{api_version} is not served")
+                raise ProtocolError(_why_not_served(route, api_version))
             api_version = -1  # one entry for all 65,536 possible versions
         release = self.services.release
         is_limited = release is not None and api_version >= 0 and not release.offers(api_key, api_version)
@@ -192,6 +202,15 @@ class Dispatcher:
             if not closes_session(request):
                 return
         self.services.fetches.complete_parked_fetches(connection)
+
+
+def _why_not_served(route: Route, api_version: int) -> str:
+    from barnabas.protocol.releases import find_release  # noqa: PLC0415 - rarely needed
+
+    why, oldest = f"{route.spec.name} v{api_version} is not served", route.versions.start
+    if api_version < oldest and find_release("3.9").offers(route.spec.key, api_version):
+        why += f": Kafka 4.0 removed this version, and Barnabas lacks it too; send v{oldest} or later"
+    return why
 
 
 def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: int) -> None:

@@ -358,6 +358,12 @@ class FaultDispatcher(Dispatcher):
             self.reactor.call_later(wait_ms, partial(self._unmute, connection, frame))
             return
         header = frames.decode_request_header(frame)
+        try:
+            self._served_for(connection, header)
+        except ProtocolError as error:  # the log has it too, but drops repeated warnings
+            api = messages.BY_KEY[header.api_key].name
+            self.recent.note_error(header.client_id, api, f"connection closed: {error.__cause__}")
+            raise
         incoming = Incoming(self.services, connection, header, self._widened(header, frame))
         rule = self._match(incoming)
         if self._recorder and incoming.request is not None:
@@ -491,7 +497,7 @@ class FaultDispatcher(Dispatcher):
         connection, header, frame = incoming.connection, incoming.header, incoming.frame
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
-        served = self._served_to(connection, key, header.api_version)  # an unknown API has no name to count
+        served = self._served_to(connection, key, header.api_version)
         self._requests[key] += 1
         if served.decode is None:
             return None
