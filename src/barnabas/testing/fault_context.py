@@ -15,6 +15,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.system.region import FileSlice
 from barnabas.testing.recording import Completion
 from barnabas.testing.rules import FaultRule
+from barnabas.testing.traffic import keep
 
 if TYPE_CHECKING:
     from barnabas.net.contracts import Part
@@ -102,6 +103,8 @@ class FaultContext(RequestContext):
         elif self.connection.is_open and self.served.decode:  # negotiating ApiVersions down is no error
             recent, image = self._owner.recent, self.services.image
             recent.note_response(self.client_id, self.spec.name, response, image, self.connection)
+            for leniency in self._owner.leniencies.met_by(self, response):
+                keep(recent.leniencies, leniency, None)
             if self._kind and (self.served.is_of_members or self.spec.key == ApiKey.FETCH):
                 self.services.refusals.note_response(self, response)
                 if throttle_ms := getattr(response, "throttle_time_ms", 0):

@@ -42,6 +42,7 @@ from barnabas.testing.fault_context import (
 )
 from barnabas.testing.group_faults import Replacements, ServiceMembers
 from barnabas.testing.kinds import AddPartitions, Restart
+from barnabas.testing.leniencies import Leniencies
 from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER, SERVICE_LISTENER
 from barnabas.testing.recording import Completion, Recorder
@@ -86,6 +87,7 @@ class FaultBroker(Broker):
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
         self._dispatcher.static_settings = settings
+        self.leniencies = self._dispatcher.leniencies = Leniencies(settings)
         self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
         self._dispatcher.compacts = settings.boolean("log.cleaner.enable")
         self._dispatcher.restart = self._restart if may_restart else None
@@ -119,6 +121,7 @@ class FaultBroker(Broker):
             return None
         assert isinstance(self._given_clock, ShiftedClock)
         broker = FaultBroker(self._settings, self._given_clock, may_restart=True)
+        broker.leniencies.test_defaults = self.leniencies.test_defaults
         broker._dispatcher.inherit(self._dispatcher)
         return broker
 
@@ -213,11 +216,12 @@ class FaultDispatcher(Dispatcher):
     The internal listener is exempt, except from the faults that change a topic's input.
 
     Attributes:
-        reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
+        reactor, static_settings, leniencies, compact, compacts, restart: set by `FaultBroker`.
     """
 
     reactor: Reactor
     static_settings: Settings
+    leniencies: Leniencies
     compact: Callable[[], None]
     compacts: bool
     restart: Callable[[], None] | None = None
@@ -340,7 +344,15 @@ class FaultDispatcher(Dispatcher):
     def connection_closed(self, connection: ClientConnection) -> None:
         self.muted_until.pop(connection, None)
         self.recent.note_close(connection)
+        self.leniencies.note_close(connection)
         super().connection_closed(connection)
+
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
+        self.leniencies.waking = connection
+        try:
+            super().request_waiting(connection, frame)
+        finally:
+            self.leniencies.waking = None
 
     def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         metering = self.services.metering
@@ -376,6 +388,10 @@ class FaultDispatcher(Dispatcher):
 
     def serve(self, incoming: Incoming, rule: FaultRule | None) -> None:
         """Pass a request to the ordinary path, and its response to the rule."""
+        request = incoming.request
+        if request is None and incoming.key == ApiKey.METADATA and len(incoming.frame) <= INSPECTED_BYTES_MAX:
+            request = self._decoded(incoming.header, incoming.frame)
+        self.leniencies.note_request(incoming, request)
         self._apply_to_next(rule, None, incoming.completion)
         super().request_received(incoming.connection, incoming.frame)
 

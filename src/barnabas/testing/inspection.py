@@ -24,6 +24,11 @@ _LINES_MAX: Final = 30
 _PARTITIONS_MAX: Final = 8
 """Partitions shown per topic, so that one topic does not fill its section."""
 
+_STRICT_ADVICE: Final = (
+    "Barnabas was more lenient than Apache Kafka in these cases. If the test relies on Kafka's behaviour, "
+    "start the broker with strict=True (--strict on the command line)."
+)
+
 Offsets = Mapping[tuple[str, int], int]
 _Verdicts = dict[tuple[str | None, str | None, int | None], Diagnosis]
 """By client id, topic and partition: the diagnosis of the group that reads it."""
@@ -304,7 +309,7 @@ def _rule_lines(node: Node) -> Iterator[str]:
 
 
 def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Used | None = None) -> str:
-    """Return a failed test's report: topics, groups, recent errors, faults and last fetches.
+    """Return a failed test's report: topics, groups, recent errors, faults, last fetches and leniencies.
 
     A section that cannot be read is marked unavailable.
     """
@@ -321,6 +326,8 @@ def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Us
         sections[f"Recent errors{suffix}"] = _error_lines(node, recent["errors"])
         sections[f"Faults{suffix}"] = _rule_lines(node)
         sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used, verdicts)
+    if met := dict.fromkeys(line for recent in traffic.values() for line in recent.get("leniencies", ())):
+        sections["Leniencies"] = iter([_STRICT_ADVICE, *reversed(met)])
     text = [repr(node).strip("<>") for node in nodes]
     for title, source in sections.items():
         lines: list[str] = []

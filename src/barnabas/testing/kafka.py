@@ -318,6 +318,8 @@ class KafkaBase:
                 **self._own_configs.get(node.node_id, {}),
                 "listeners": f"{protocol}://{HOST}:{node.port},{internal},{for_services}",
             }
+            given = self._config | self._own_configs.get(node.node_id, {})
+            node._test_defaults = self._defaults.keys() - given.keys()
             node._console_port = claim_port(cleanup) if self._has_console else 0
             node._registry_port = claim_port(cleanup) if self._has_registry else 0
             node._launch()

@@ -83,6 +83,7 @@ class Node:
         self.faults = Faults(lambda: [self])
         self._config: Mapping[str, object] = {}
         self._changes: Mapping[str, object] = {}
+        self._test_defaults: Collection[str] = ()
         self._make_way: Callable[[Mapping[str, object]], dict[str, str]] = lambda _: {}
         self._warnings: list[str] = []
         self._log_path = root / f"{node_id}.log"
@@ -239,6 +240,7 @@ class Node:
         self._process = NodeProcess(
             {
                 "config": config_texts(config),
+                "test_defaults": [key for key in self._test_defaults if key not in self._changes],
                 "data_dir": str(self.data_dir),
                 "log": str(self._log_path),
                 "web_ports": ports,

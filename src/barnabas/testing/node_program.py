@@ -116,6 +116,7 @@ def run(channel: socket.socket) -> None:
         if isinstance(server, FaultBroker) and order["recent"]:
             server.recent.restore(order["recent"])
         if isinstance(server, FaultBroker):
+            server.leniencies.test_defaults = order.get("test_defaults", ())
             server.resume_trial(order["rules"], order["requests"] or {}, order["history"])
         threading.Thread(target=_run_commands, args=(reader, lambda: server, stopping), daemon=True).start()
         web = start()

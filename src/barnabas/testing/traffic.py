@@ -72,11 +72,12 @@ def keep(recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_MA
         del recent[next(iter(recent))]
 
 
-def _errors(one: Any, image: MetadataImage, topic: str = "") -> Iterator[tuple[int, str]]:
+def errors_in(one: Any, image: MetadataImage, topic: str = "") -> Iterator[tuple[int, str]]:
+    """Yield the code of each error in a response, with its topic if it has one."""
     topic = next(iter(_own_topics(one, image)), topic)
     yield from ((code, topic) for name in _ERROR_FIELDS if (code := getattr(one, name, 0)) not in _ROUTINE)
     for entry in _entries(one):
-        yield from _errors(entry, image, topic)
+        yield from errors_in(entry, image, topic)
 
 
 class Used:
@@ -148,6 +149,7 @@ class RecentTraffic:
 
     def __init__(self) -> None:
         self.errors: dict[str, int] = {}
+        self.leniencies: dict[str, None] = {}
         self.used = Used()
         self._readers: dict[tuple[object, str, int], _Reader] = {}
         """By connection, topic and partition; the most recently changed comes last."""
@@ -164,11 +166,17 @@ class RecentTraffic:
         """Return the recent errors, fetches and used topics and groups as JSON values, for a report."""
         for name in list(self._topic_ids):
             self._check_topic(name, image)
-        return {"errors": self.errors, "fetches": list(self.fetches.values()), "used": self.used.now}
+        return {
+            "errors": self.errors,
+            "fetches": list(self.fetches.values()),
+            "used": self.used.now,
+            "leniencies": list(self.leniencies),
+        }
 
     def restore(self, state: Mapping[str, Any]) -> None:
         """Continue from the `state` of the process before a restart."""
         self.errors, self.used.now = state["errors"], state["used"]
+        self.leniencies = dict.fromkeys(state.get("leniencies", ()))
         for number, fields in enumerate(state["fetches"]):
             reader = _Reader(**fields)
             partition = reader.query["topic"], reader.query["partition"]
@@ -178,7 +186,7 @@ class RecentTraffic:
 
     def clear(self) -> None:
         """Begin the next test: forget errors and closed connections. Open connections keep their history."""
-        self.errors, self._positions = {}, {}
+        self.errors, self.leniencies, self._positions = {}, {}, {}
         self.used.clear()
         self._forget_closed()
 
@@ -250,7 +258,7 @@ class RecentTraffic:
     ) -> None:
         """Count a response's errors, and record the offsets that a Fetch response delivers."""
         topics_by_code: dict[int, set[str]] = {}
-        for code, topic in _errors(response, image):
+        for code, topic in errors_in(response, image):
             topics_by_code.setdefault(code, set()).add(topic)
         for code, topics in topics_by_code.items():
             self.note_error(client_id, api, ErrorCode(code).name, topics)
