@@ -28,7 +28,6 @@ from barnabas.handlers.controller.memory_connection import MemoryConnection
 from barnabas.handlers.controller.services import ControllerServices
 from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.strict import strict_routes
-from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.metadata.formatting import open_log_dirs, read_bootstrap_checkpoint
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.metadata_log import MetadataLog
@@ -38,6 +37,7 @@ from barnabas.net.reactor import Reactor
 from barnabas.protocol import frames, messages
 from barnabas.server import component_configs as configs
 from barnabas.server.broker import METADATA_TICK_MS, STOP_DEADLINE_MS, StartError
+from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.server.security import restrict
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import Disk, OsDisk

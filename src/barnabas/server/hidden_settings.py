@@ -36,6 +36,8 @@ def hidden_settings(settings: Settings, configs: BrokerConfigs) -> dict[str, str
         shown = stored if value is None or settings.is_secret(name) else f"{stored}={value}"
         scope = "this broker" if stored in configs.broker else "all brokers"
         found[name] = f"the dynamic config {shown}, which is stored for {scope}, takes precedence"
+        if stored != name and stored.startswith(LISTENER_PREFIX):
+            found[name] += " on that listener"
     return found
 
 

@@ -87,7 +87,8 @@ class FaultBroker(Broker):
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
         self._dispatcher.static_settings = settings
-        self.leniencies = self._dispatcher.leniencies = Leniencies(settings)
+        self.leniencies = self._dispatcher.leniencies
+        self.leniencies.watch(settings)
         self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
         self._dispatcher.compacts = settings.boolean("log.cleaner.enable")
         self._dispatcher.restart = self._restart if may_restart else None
@@ -216,12 +217,11 @@ class FaultDispatcher(Dispatcher):
     The internal listener is exempt, except from the faults that change a topic's input.
 
     Attributes:
-        reactor, static_settings, leniencies, compact, compacts, restart: set by `FaultBroker`.
+        reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
     """
 
     reactor: Reactor
     static_settings: Settings
-    leniencies: Leniencies
     compact: Callable[[], None]
     compacts: bool
     restart: Callable[[], None] | None = None
@@ -229,6 +229,7 @@ class FaultDispatcher(Dispatcher):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.recent = RecentTraffic()
+        self.leniencies = Leniencies()
         self.muted_until: dict[ClientConnection, int] = {}
         self._rules: dict[int, FaultRule] = {}
         self._last_id = 0
@@ -281,8 +282,7 @@ class FaultDispatcher(Dispatcher):
                 self._add_rule(fields)
                 listed = dict(self._rules)
             case [("remove", int(rule_id))]:
-                if self._rules.pop(rule_id, None) is None:
-                    raise ValueError(f"there is no rule {rule_id}")
+                self._remove_rule(rule_id)
             case [("clear", True)]:
                 self._rules.clear()
             case [("advance_clock", seconds)]:
@@ -328,6 +328,10 @@ class FaultDispatcher(Dispatcher):
             "hidden": hidden_settings(self.static_settings, configs),
             "has_elr": bool(self.services.image.features.get(ELR_FEATURE)),
         }
+
+    def _remove_rule(self, rule_id: int) -> None:
+        if self._rules.pop(rule_id, None) is None:
+            raise ValueError(f"there is no rule {rule_id}")
 
     def _add_rule(self, fields: Mapping[str, Any]) -> None:
         try:

@@ -60,15 +60,20 @@ class Leniencies:
         waking: the connection whose next request is completing its parked fetch at this moment.
     """
 
-    def __init__(self, settings: Settings) -> None:
-        self._settings = settings
-        self._given = settings.statuses().keys()
+    def __init__(self) -> None:
+        self._is_lenient = False
+        self._given: Collection[str] = ()
         self.test_defaults: Collection[str] = ()
         self.waking: ClientConnection | None = None
         self._pending: dict[ClientConnection, dict[int, list[_Possible]]] = {}
 
+    def watch(self, settings: Settings) -> None:
+        """Begin to note the leniencies of a broker with these settings."""
+        self._is_lenient = not settings.is_strict
+        self._given = settings.statuses().keys()
+
     def note_request(self, incoming: Incoming, request: Any) -> None:
-        if self._settings.is_strict:
+        if not self._is_lenient:
             return
         pending = self._pending.setdefault(incoming.connection, {})
         pending.pop(incoming.header.correlation_id, None)

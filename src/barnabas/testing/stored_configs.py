@@ -92,8 +92,8 @@ class StoredConfigs:
 
 def _outdated(node: Node, resource: str, key: str, text: str | None) -> str | None:
     values = stored_on(node)["values"][resource]
-    if text is None:
-        is_current = key not in values
-    else:
-        is_current = key in values and values[key] in (text, None)  # a password is not returned
-    return None if is_current else f"broker {node.node_id} has the previous dynamic {key}"
+    if text is None and key not in values:
+        return None
+    if text is not None and key in values and values[key] in (text, None):  # a password is not returned
+        return None
+    return f"broker {node.node_id} has the previous dynamic {key}"
