@@ -121,6 +121,7 @@ func (b *Broker) SASL() (mechanism, username, password string) {
 }
 
 // TLSConfig returns a client configuration that trusts the broker, or nil without TLS.
+// With [WithMutualTLS] it has the client certificate.
 func (b *Broker) TLSConfig(t testing.TB) *tls.Config {
 	t.Helper()
 	path, ok := b.started.ConfluentConfig["ssl.ca.location"]
@@ -133,7 +134,15 @@ func (b *Broker) TLSConfig(t testing.TB) *tls.Config {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(pem)
-	return &tls.Config{RootCAs: roots}
+	config := &tls.Config{RootCAs: roots}
+	if path, ok := b.started.ConfluentConfig["ssl.certificate.location"]; ok {
+		certificate, err := tls.LoadX509KeyPair(path, b.started.ConfluentConfig["ssl.key.location"])
+		if err != nil {
+			t.Fatal(err)
+		}
+		config.Certificates = []tls.Certificate{certificate}
+	}
+	return config
 }
 
 // CreateTopic creates a topic and waits until every running node knows it.

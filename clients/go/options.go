@@ -59,6 +59,10 @@ func WithLogDirs(count int) Option { return WithArgument("log_dirs", count) }
 // WithSecurity sets the protocol of the client listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 func WithSecurity(protocol string) Option { return WithArgument("security", protocol) }
 
+// WithMutualTLS uses TLS and requires a client certificate, which [Broker.TLSConfig] and
+// [Broker.LibrdkafkaConfig] include.
+func WithMutualTLS() Option { return WithArgument("mutual_tls", true) }
+
 // WithUser adds a SASL user.
 func WithUser(name, password string) Option {
 	return WithArgument("users", Params{name: Params{"password": password}})

@@ -47,6 +47,8 @@ export interface BrokerOptions {
   seed?: string;
   security?: "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL";
   saslMechanism?: "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512";
+  /** Uses TLS and requires a client certificate, which `kafkajsConfig` and `librdkafkaConfig` include. */
+  mutualTls?: boolean;
   /** Of the first node. By default each gets a free one. */
   port?: number;
   /** HOST[:PORT] by which containers reach this machine. This listener is open to the network. */
@@ -97,7 +99,7 @@ export interface ClientSettings {
   /** For `new Kafka(...)` of KafkaJS. */
   readonly kafkajsConfig: {
     brokers: string[];
-    ssl?: { ca: string[] };
+    ssl?: { ca: string[]; cert?: string; key?: string };
     sasl?: Sasl<"plain" | "scram-sha-256" | "scram-sha-512">;
   };
   /** For Confluent's client and node-rdkafka. */

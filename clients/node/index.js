@@ -233,11 +233,13 @@ async function observe(callBroker, name, source) {
 function clientSettings(config) {
   const { "ssl.ca.location": ca, "sasl.username": username, "sasl.password": password } = config;
   const mechanism = /** @type {"plain"} */ (config["sasl.mechanism"]?.toLowerCase());
+  const { "ssl.certificate.location": cert, "ssl.key.location": key } = config;
+  const identity = cert ? { cert: readFileSync(cert, "utf8"), key: readFileSync(key, "utf8") } : {};
   return {
     librdkafkaConfig: config,
     kafkajsConfig: {
       brokers: config["bootstrap.servers"].split(","),
-      ...(ca && { ssl: { ca: [readFileSync(ca, "utf8")] } }),
+      ...(ca && { ssl: { ca: [readFileSync(ca, "utf8")], ...identity } }),
       ...(mechanism && { sasl: { mechanism, username, password } }),
     },
   };

@@ -195,3 +195,30 @@ def test_npx_and_go_run_start_the_command_with_its_arguments_and_exit_code(clone
     assert "would start itself" in clone.shell(itself, node, code=1)
     clone.shell("go build -o built barnabas.test/barnabastest/barnabas", go)
     assert clone.shell(f"./built {arguments}", go, code=7) == "a b\n"
+
+
+@pytest.mark.parametrize(
+    ("language", "program", "folder", "command", "passed"),
+    [
+        (
+            "java",
+            "MutualTlsTest.java",
+            "src/test/java",
+            "mvn -B test -Dtest=MutualTlsTest",
+            "Tests run: 1, Fa",
+        ),
+        ("go", "mutual_tls_test.go", "", "go test -count=1 -v -run MutualTLS .", "--- PASS: TestMutualTLS"),
+        ("node", "mutual-tls.js", "", "node --test mutual-tls.js", " pass 1\n"),
+    ],
+    ids=["java", "go", "node"],
+)
+def test_mutual_tls_serves_only_a_client_with_the_certificate(
+    clone, request, language, program, folder, command, passed
+):
+    example = request.getfixturevalue(language)
+    copied = Path(shutil.copy(PROGRAMS / program, example / folder))
+    try:
+        assert passed in clone.shell(command, example)
+    finally:  # other tests count the example's tests
+        for path in [copied, *example.glob(f"target/test-classes/{copied.stem}*")]:
+            path.unlink()

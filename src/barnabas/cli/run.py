@@ -117,6 +117,9 @@ _SPLIT_HINT = (
     help=f"{', '.join(MECHANISMS)}.  [default: PLAIN]",
 )
 @click.option(
+    "--mutual-tls", is_flag=True, help="Use TLS and require a client certificate, which the command gets."
+)
+@click.option(
     "--strict", is_flag=True, help="Use Kafka's defaults, waits and errors where tests get lenient ones."
 )
 @click.option(
@@ -241,8 +244,9 @@ def command(
 
     The command finds the broker in KAFKA_BOOTSTRAP_SERVERS and KAFKA_SECURITY_PROTOCOL. Where they apply, it
     also gets KAFKA_SASL_MECHANISM, KAFKA_SASL_USERNAME, KAFKA_SASL_PASSWORD, KAFKA_SSL_CA_LOCATION,
-    KAFKA_CONTAINER_BOOTSTRAP_SERVERS, BARNABAS_CONTROLLER_ADDRESS and BARNABAS_CONSOLE_URL. Other barnabas
-    commands that it runs, including `barnabas faults`, use that broker by default.
+    KAFKA_SSL_CERTIFICATE_LOCATION, KAFKA_SSL_KEY_LOCATION, KAFKA_CONTAINER_BOOTSTRAP_SERVERS,
+    BARNABAS_CONTROLLER_ADDRESS and BARNABAS_CONSOLE_URL. Other barnabas commands that it runs, including
+    `barnabas faults`, use that broker by default.
 
     --report, --explore and --fault also cover the brokers that the command starts with a testing library.
     The other options do not.

@@ -82,6 +82,8 @@ class Options(TypedDict, total=False):
             interfaces, which is open to the network.
         security: the protocol of the client listener; PLAINTEXT, or SASL_PLAINTEXT if there are users.
         sasl_mechanism: PLAIN by default.
+        mutual_tls: require a client certificate, which the client settings then include. It makes
+            `security` default to SSL, or to SASL_SSL if there are users.
         strict: use Apache Kafka's defaults, waits and errors where test brokers are more lenient.
         kafka_version: offer only the APIs, versions and features of this Kafka release, such as "3.6".
         console: serve the web console at `console_url`; needs the `web` extra.
@@ -99,6 +101,7 @@ class Options(TypedDict, total=False):
     container_listener: str
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
+    mutual_tls: bool
     strict: bool
     kafka_version: str
     console: bool
@@ -151,12 +154,18 @@ class KafkaBase:
                 self._container = parse_container_address(arguments.text("HOST[:PORT]", container))
             except ValueError as error:
                 raise type(error)(f"container_listener: {error}") from None
-        protocol = options.get("security", "SASL_PLAINTEXT" if self._seed.passwords else "PLAINTEXT")
-        self._security = Security(protocol, options.get("sasl_mechanism"))
+        mutual_tls = arguments.flag("mutual_tls", options.get("mutual_tls"))
+        transport = "SSL" if mutual_tls else "PLAINTEXT"
+        protocol = options.get("security", f"SASL_{transport}" if self._seed.passwords else transport)
+        self._security = Security(protocol, options.get("sasl_mechanism"), mutual_tls=mutual_tls)
         self._passwords = {USERNAME: PASSWORD} | self._seed.passwords
         self._configure_access()
         self._has_console = arguments.flag("console", options.get("console"))
         self._has_registry = arguments.flag("schema_registry", options.get("schema_registry"))
+        if mutual_tls and self._has_console:
+            raise ValueError("console cannot be combined with mutual_tls, since it has no client certificate")
+        if mutual_tls and self._has_registry and self._security.mechanism:
+            raise ValueError("schema_registry cannot be combined with both mutual_tls and SASL")
         self._kept_topics = ["_schemas"] if self._has_registry else []
         self._cleanup = ExitStack()
         self._lock = threading.Lock()

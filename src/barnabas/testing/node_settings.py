@@ -6,10 +6,13 @@ import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.system.extras import install_hint
 from barnabas.testing import arguments
+
+if TYPE_CHECKING:
+    import trustme
 
 HOST: Final = "127.0.0.1"
 INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
@@ -118,6 +121,30 @@ def config_texts(config: Mapping[str, object]) -> dict[str, str]:
     return {key: text(value) for key, value in config.items()}
 
 
+@dataclass(frozen=True, slots=True)
+class ClientFiles:
+    """The paths of a client's certificate and key as PEM files. `keystore` holds both, for Java."""
+
+    certificate: str
+    key: str
+    keystore: str
+
+    @classmethod
+    def issue(cls, authority: trustme.CA, directory: Path) -> ClientFiles:
+        from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - needs an extra
+
+        issued = authority.issue_cert(USERNAME, common_name=USERNAME)
+        certificate = issued.cert_chain_pems[0].bytes()
+        # Java reads only PKCS #8, which trustme does not write.
+        key = serialization.load_pem_private_key(issued.private_key_pem.bytes(), None).private_bytes(
+            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        )
+        contents = {"client.pem": certificate, "client.key": key, "client-keystore.pem": key + certificate}
+        for name, content in contents.items():
+            (directory / name).write_bytes(content)
+        return cls(*(str(directory / name) for name in contents))
+
+
 @dataclass(slots=True)
 class Security:
     """How the client listener is secured."""
@@ -125,12 +152,16 @@ class Security:
     protocol: str
     mechanism: str | None
     ca_file: str | None = None
+    mutual_tls: bool = False
+    client_files: ClientFiles | None = None
 
     def __post_init__(self) -> None:
         if self.protocol not in PROTOCOLS:
             raise ValueError(f"security must be one of {', '.join(PROTOCOLS)}, not {self.protocol!r}")
         if self.mechanism not in (None, *MECHANISMS):
             raise ValueError(f"sasl_mechanism must be one of {', '.join(MECHANISMS)}, not {self.mechanism!r}")
+        if self.mutual_tls and not self.protocol.endswith("SSL"):
+            raise ValueError(f"mutual_tls needs security='SSL' or 'SASL_SSL', not {self.protocol!r}")
         if self.protocol.startswith("SASL"):
             self.mechanism = self.mechanism or "PLAIN"
         elif self.mechanism:
@@ -153,6 +184,11 @@ class Security:
             certificate.private_key_and_cert_chain_pem.write_to_path(keystore)
             config |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": keystore}
             config |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.ca_file}
+            if self.mutual_tls:
+                self.client_files = ClientFiles.issue(authority, directory)
+                # With SASL, only the listener's own setting counts (KIP-684).
+                prefix = "listener.name.sasl_ssl." if self.mechanism else ""
+                config[f"{prefix}ssl.client.auth"] = "required"
         if self.mechanism:
             config["sasl.enabled.mechanisms"] = self.mechanism
         if self.mechanism == "PLAIN":
@@ -166,10 +202,13 @@ class Security:
         self, servers: str, *, librdkafka: bool, username: str = USERNAME, password: str = PASSWORD
     ) -> dict[str, Any]:
         """Return a client's settings, by the names of librdkafka or of kafka-python."""
+        files = self.client_files
         rows = (
             ("bootstrap.servers", "bootstrap_servers", servers),
             ("security.protocol", "security_protocol", self.protocol),
             ("ssl.ca.location", "ssl_cafile", self.ca_file),
+            ("ssl.certificate.location", "ssl_certfile", files and files.certificate),
+            ("ssl.key.location", "ssl_keyfile", files and files.key),
             ("sasl.mechanism", "sasl_mechanism", self.mechanism),
             ("sasl.username", "sasl_plain_username", self.mechanism and username),
             ("sasl.password", "sasl_plain_password", self.mechanism and password),
@@ -209,6 +248,8 @@ class Login:
         config = self.kafka_python_config
         if "ssl_cafile" in config:
             config["ssl_context"] = ssl.create_default_context(cafile=config.pop("ssl_cafile"))
+        if "ssl_certfile" in config:
+            config["ssl_context"].load_cert_chain(config.pop("ssl_certfile"), config.pop("ssl_keyfile"))
         return config
 
     @property
@@ -217,6 +258,8 @@ class Login:
         config = {"bootstrap.servers": self.bootstrap_servers, "security.protocol": self.security.protocol}
         if self.security.ca_file:
             config |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.security.ca_file}
+        if files := self.security.client_files:
+            config |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": files.keystore}
         if mechanism := self.security.mechanism:
             credentials = f"username={_quoted(self.username)} password={_quoted(self.password)}"
             config["sasl.mechanism"] = mechanism

@@ -104,13 +104,16 @@ def _target(
 ) -> dict[str, Any]:
     """Choose the broker listener that the console or registry connects to; return it as `Target` fields.
 
-    If the broker restricts access, only a SASL listener qualifies.
+    If the broker restricts access, only a SASL listener qualifies. Where only client certificates
+    restrict it, a test broker's `preferred` listener qualifies too.
     """
     tls = {one: listener_tls(settings, one) for one in broker.addresses}
     client_auth = {one: config.client_auth if config else ClientAuth.NONE for one, config in tls.items()}
-    is_secured = bool(settings.text("authorizer.class.name")) or any(
-        one.security_protocol.has_sasl or client_auth[one] is not ClientAuth.NONE for one in tls
+    has_users = bool(settings.text("authorizer.class.name")) or any(
+        one.security_protocol.has_sasl for one in tls
     )
+    has_certificates = any(auth is not ClientAuth.NONE for auth in client_auth.values())
+    is_secured = has_users or (has_certificates and not preferred)
     usable = [
         one
         for one in tls

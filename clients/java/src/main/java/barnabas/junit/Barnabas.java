@@ -64,6 +64,9 @@ public @interface Barnabas {
   /** PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. */
   String security() default "";
 
+  /** Whether to use TLS and require a client certificate, which the client settings then include. */
+  boolean mutualTls() default false;
+
   /** The path of a TOML file with topics, records, users and ACLs. */
   String seed() default "";
 

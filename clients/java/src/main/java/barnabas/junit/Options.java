@@ -191,6 +191,7 @@ record Options(Map<String, Object> given) {
             case "logDirs" -> builder.logDirs((int) value);
             case "seed" -> builder.seed(Path.of((String) value));
             case "kafkaVersion" -> builder.kafkaVersion((String) value);
+            case "mutualTls" -> builder.mutualTls();
             case "schemaRegistry" -> builder.schemaRegistry();
             case "waitTimeoutSeconds" -> builder.waitTimeout(Duration.ofSeconds((int) value));
             default -> builder.argument(attribute, value);

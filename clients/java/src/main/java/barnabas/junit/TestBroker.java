@@ -335,6 +335,11 @@ public final class TestBroker extends Node implements AutoCloseable {
       return argument("security", protocol);
     }
 
+    /** Uses TLS and requires a client certificate, which {@link TestBroker#clientConfig()} includes. */
+    public Builder mutualTls() {
+      return argument("mutual_tls", true);
+    }
+
     /** Adds a SASL user. */
     public Builder user(String name, String password) {
       return argument("users", Map.of(name, Map.of("password", password)));
