@@ -37,6 +37,7 @@ from barnabas.net.reactor import Reactor
 from barnabas.protocol import frames, messages
 from barnabas.server import component_configs as configs
 from barnabas.server.broker import METADATA_TICK_MS, STOP_DEADLINE_MS, StartError
+from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.server.security import restrict
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import Disk, OsDisk
@@ -111,6 +112,7 @@ class ControllerNode:
             opened.callback(self.controller.abandon)
             self.controller.load(read_bootstrap_checkpoint(disk, path))
             self.controller.start()
+            warn_of_hidden(settings, self.controller.broker_configs())
             self._serve(formatted.cluster_id, endpoint)
             self._opened = opened.pop_all()
 

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.base.clock import SystemClock
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode, ProtocolError
 from barnabas.base.limits import REFUSED_ENTRIES_MAX
+from barnabas.config.definitions import describe_cluster_default
 from barnabas.config.settings import Settings
+from barnabas.controller.config_changes import ELR_FEATURE
 from barnabas.coordinator.classic.group import ClassicGroup
 from barnabas.coordinator.groups import member_requests
 from barnabas.coordinator.model.group import GroupClient
@@ -27,6 +29,7 @@ from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import parse_header
 from barnabas.server.broker import Broker
+from barnabas.server.hidden_settings import hidden_settings
 from barnabas.testing import odd_input
 from barnabas.testing.events import Event, Kind
 from barnabas.testing.fault_context import (
@@ -39,6 +42,7 @@ from barnabas.testing.fault_context import (
 )
 from barnabas.testing.group_faults import Replacements, ServiceMembers
 from barnabas.testing.kinds import AddPartitions, Restart
+from barnabas.testing.leniencies import Leniencies
 from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER, SERVICE_LISTENER
 from barnabas.testing.recording import Completion, Recorder
@@ -82,6 +86,9 @@ class FaultBroker(Broker):
         super().__init__(settings, clock=clock, dispatcher_type=FaultDispatcher)
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
+        self._dispatcher.static_settings = settings
+        self.leniencies = self._dispatcher.leniencies
+        self.leniencies.watch(settings)
         self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
         self._dispatcher.compacts = settings.boolean("log.cleaner.enable")
         self._dispatcher.restart = self._restart if may_restart else None
@@ -115,6 +122,7 @@ class FaultBroker(Broker):
             return None
         assert isinstance(self._given_clock, ShiftedClock)
         broker = FaultBroker(self._settings, self._given_clock, may_restart=True)
+        broker.leniencies.test_defaults = self.leniencies.test_defaults
         broker._dispatcher.inherit(self._dispatcher)
         return broker
 
@@ -209,10 +217,11 @@ class FaultDispatcher(Dispatcher):
     The internal listener is exempt, except from the faults that change a topic's input.
 
     Attributes:
-        reactor, compact, compacts, restart: set by `FaultBroker`.
+        reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
     """
 
     reactor: Reactor
+    static_settings: Settings
     compact: Callable[[], None]
     compacts: bool
     restart: Callable[[], None] | None = None
@@ -220,6 +229,7 @@ class FaultDispatcher(Dispatcher):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.recent = RecentTraffic()
+        self.leniencies = Leniencies()
         self.muted_until: dict[ClientConnection, int] = {}
         self._rules: dict[int, FaultRule] = {}
         self._last_id = 0
@@ -272,8 +282,7 @@ class FaultDispatcher(Dispatcher):
                 self._add_rule(fields)
                 listed = dict(self._rules)
             case [("remove", int(rule_id))]:
-                if self._rules.pop(rule_id, None) is None:
-                    raise ValueError(f"there is no rule {rule_id}")
+                self._remove_rule(rule_id)
             case [("clear", True)]:
                 self._rules.clear()
             case [("advance_clock", seconds)]:
@@ -289,6 +298,8 @@ class FaultDispatcher(Dispatcher):
                 return self.recent.state(self.services.image)
             case [("clear_traffic", True)]:
                 self.recent.clear()
+            case [("stored_configs", True)]:
+                return self._stored_configs()
             case [("clean_logs", True)]:
                 pending = list(pending_cleanup(self.services, compacts=self.compacts))
                 self.compact()
@@ -306,6 +317,22 @@ class FaultDispatcher(Dispatcher):
             "fetches": list(self.recent.fetches.values()),
         }
 
+    def _stored_configs(self) -> dict[str, Any]:
+        configs = self.services.controller.broker_configs()
+        by_resource = {str(self.services.node_id): configs.broker, "": configs.cluster}
+        return {
+            "values": {
+                resource: {entry.name: entry.value for entry in describe_cluster_default(values)}
+                for resource, values in by_resource.items()
+            },
+            "hidden": hidden_settings(self.static_settings, configs),
+            "has_elr": bool(self.services.image.features.get(ELR_FEATURE)),
+        }
+
+    def _remove_rule(self, rule_id: int) -> None:
+        if self._rules.pop(rule_id, None) is None:
+            raise ValueError(f"there is no rule {rule_id}")
+
     def _add_rule(self, fields: Mapping[str, Any]) -> None:
         try:
             rule = FaultRule(**fields)
@@ -321,7 +348,15 @@ class FaultDispatcher(Dispatcher):
     def connection_closed(self, connection: ClientConnection) -> None:
         self.muted_until.pop(connection, None)
         self.recent.note_close(connection)
+        self.leniencies.note_close(connection)
         super().connection_closed(connection)
+
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
+        self.leniencies.waking = connection
+        try:
+            super().request_waiting(connection, frame)
+        finally:
+            self.leniencies.waking = None
 
     def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         metering = self.services.metering
@@ -339,6 +374,12 @@ class FaultDispatcher(Dispatcher):
             self.reactor.call_later(wait_ms, partial(self._unmute, connection, frame))
             return
         header = frames.decode_request_header(frame)
+        try:
+            self._served_for(connection, header)
+        except ProtocolError as error:  # the log has it too, but drops repeated warnings
+            api = messages.BY_KEY[header.api_key].name
+            self.recent.note_error(header.client_id, api, f"connection closed: {error.__cause__}")
+            raise
         incoming = Incoming(self.services, connection, header, self._widened(header, frame))
         rule = self._match(incoming)
         if self._recorder and incoming.request is not None:
@@ -351,6 +392,10 @@ class FaultDispatcher(Dispatcher):
 
     def serve(self, incoming: Incoming, rule: FaultRule | None) -> None:
         """Pass a request to the ordinary path, and its response to the rule."""
+        request = incoming.request
+        if request is None and incoming.key == ApiKey.METADATA and len(incoming.frame) <= INSPECTED_BYTES_MAX:
+            request = self._decoded(incoming.header, incoming.frame)
+        self.leniencies.note_request(incoming, request)
         self._apply_to_next(rule, None, incoming.completion)
         super().request_received(incoming.connection, incoming.frame)
 
@@ -472,7 +517,7 @@ class FaultDispatcher(Dispatcher):
         connection, header, frame = incoming.connection, incoming.header, incoming.frame
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
-        served = self._served_to(connection, key, header.api_version)  # an unknown API has no name to count
+        served = self._served_to(connection, key, header.api_version)
         self._requests[key] += 1
         if served.decode is None:
             return None

@@ -54,6 +54,7 @@ from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, in_thread, now_s,
 from barnabas.testing.proxy import Proxy
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 from barnabas.testing.service import Service
+from barnabas.testing.stored_configs import MIN_ISR, StoredConfigs, stored_on
 
 if TYPE_CHECKING:
     from barnabas.testing.schemas import Schemas
@@ -81,6 +82,8 @@ class Options(TypedDict, total=False):
             interfaces, which is open to the network.
         security: the protocol of the client listener; PLAINTEXT, or SASL_PLAINTEXT if there are users.
         sasl_mechanism: PLAIN by default.
+        mutual_tls: require a client certificate, which the client settings then include. It makes
+            `security` default to SSL, or to SASL_SSL if there are users.
         strict: use Apache Kafka's defaults, waits and errors where test brokers are more lenient.
         kafka_version: offer only the APIs, versions and features of this Kafka release, such as "3.6".
         console: serve the web console at `console_url`; needs the `web` extra.
@@ -98,6 +101,7 @@ class Options(TypedDict, total=False):
     container_listener: str
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
+    mutual_tls: bool
     strict: bool
     kafka_version: str
     console: bool
@@ -150,12 +154,18 @@ class KafkaBase:
                 self._container = parse_container_address(arguments.text("HOST[:PORT]", container))
             except ValueError as error:
                 raise type(error)(f"container_listener: {error}") from None
-        protocol = options.get("security", "SASL_PLAINTEXT" if self._seed.passwords else "PLAINTEXT")
-        self._security = Security(protocol, options.get("sasl_mechanism"))
+        mutual_tls = arguments.flag("mutual_tls", options.get("mutual_tls"))
+        transport = "SSL" if mutual_tls else "PLAINTEXT"
+        protocol = options.get("security", f"SASL_{transport}" if self._seed.passwords else transport)
+        self._security = Security(protocol, options.get("sasl_mechanism"), mutual_tls=mutual_tls)
         self._passwords = {USERNAME: PASSWORD} | self._seed.passwords
         self._configure_access()
         self._has_console = arguments.flag("console", options.get("console"))
         self._has_registry = arguments.flag("schema_registry", options.get("schema_registry"))
+        if mutual_tls and self._has_console:
+            raise ValueError("console cannot be combined with mutual_tls, since it has no client certificate")
+        if mutual_tls and self._has_registry and self._security.mechanism:
+            raise ValueError("schema_registry cannot be combined with both mutual_tls and SASL")
         self._kept_topics = ["_schemas"] if self._has_registry else []
         self._cleanup = ExitStack()
         self._lock = threading.Lock()
@@ -207,6 +217,8 @@ class KafkaBase:
             cleanup.callback(remove_tree, str(root))
             cleanup.callback(self._nodes.clear)
             self._owner, self._used = os.getpid(), inspection.Used()
+            min_isr = (self._config | self._controller_config).get(MIN_ISR, 1)
+            self._stored = StoredConfigs(self._nodes, self._client, min_isr)
             given = set(self._config).union(self._controller_config, *self._own_configs.values())
             ignored = self._start_nodes(root, cleanup)
             self._warnings = no_effect_warnings(ignored, given)
@@ -262,7 +274,8 @@ class KafkaBase:
         with self._client() as client:
             kept = self._kept_topics
             deleted = {one.topic_id for one in client.topics() if not one.internal and one.name not in kept}
-            clearing.clear(client, self._passwords, self._config, kept)
+            config, has_elr = self._config | self._controller_config, stored_on(self._nodes[0])["has_elr"]
+            clearing.clear(client, self._passwords, config, kept, has_elr=has_elr)
         self._wait_until_gone(deleted)
         self._apply_seed()
 
@@ -280,6 +293,7 @@ class KafkaBase:
         for node in self.brokers:  # after the others, so that replicas can take over
             if node._changes:
                 node._restart({})
+        self._stored.undo()
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
         """Start the processes; return each ignored setting with the reason."""
@@ -301,6 +315,7 @@ class KafkaBase:
         for number in range(self._size):
             node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
             self._nodes.append(node)
+            node._make_way = partial(self._stored.make_way, [node])
             node.log_dirs += [root / f"{node.node_id}-{more + 1}" for more in range(1, self._log_dirs)]
             if self._container:
                 host, port = self._container
@@ -312,6 +327,8 @@ class KafkaBase:
                 **self._own_configs.get(node.node_id, {}),
                 "listeners": f"{protocol}://{HOST}:{node.port},{internal},{for_services}",
             }
+            given = self._config | self._own_configs.get(node.node_id, {})
+            node._test_defaults = self._defaults.keys() - given.keys()
             node._console_port = claim_port(cleanup) if self._has_console else 0
             node._registry_port = claim_port(cleanup) if self._has_registry else 0
             node._launch()
@@ -795,7 +812,8 @@ class KafkaBroker(KafkaBase):
     def restart(self, config: Mapping[str, object] | None = None) -> None:
         """Restart with the same port and data, and with changes to its settings. See `Node.restart`."""
         changes, (node,) = changed_settings(config), self.brokers
-        self._warnings = warn_of_ignored(node._restart({**node._changes, **changes}), changes)
+        ignored = node._restart({**node._changes, **changes})
+        self._warnings = warn_of_ignored(ignored | self._stored.make_way([node], changes), changes)
 
     def pause(self) -> AbstractContextManager[object]:
         """Freeze the broker, connections open, until `resume` or the end of a `with` block."""
@@ -839,9 +857,11 @@ class KafkaCluster(KafkaBase):
         ignored = self._start_brokers(root, cleanup, shared, self._wait_for_metadata)
         self._wait_for_metadata(*self._nodes)
         unused = set(not_applied).union(*self._own_configs.values())
-        return {key: why for key, why in ignored.items() if key in unused} | {
-            key: why for key, why in not_applied.items() if key in self._controller_config
-        }
+        found = {key: why for key, why in ignored.items() if key in unused}
+        found |= {key: why for key, why in not_applied.items() if key in self._controller_config}
+        for node in self._nodes:
+            found |= stored_on(node)["hidden"]
+        return found
 
     def restart(self, config: Mapping[str, object] | None = None) -> None:
         """Restart the brokers one at a time, and then the controller if there are settings to change."""
@@ -852,7 +872,8 @@ class KafkaCluster(KafkaBase):
             if all(one.is_running for one in self._nodes):
                 self.wait_until_in_sync()
         unused = self._controller._restart({**self._controller._changes, **changes}) if changes else {}
-        self._warnings = warn_of_ignored(ignored, changes.keys() & unused.keys())
+        hidden = self._stored.make_way(self._nodes, changes)
+        self._warnings = warn_of_ignored(ignored | hidden, changes.keys() & (unused | hidden).keys())
 
     def recover(self) -> None:
         """As for a broker. The controller's settings are also the declared ones again."""
