@@ -166,6 +166,7 @@ ACCEPTED = {
         "unjudged,kind=calls,target=wallets",
     ],
     "same_repeat": ["repeated,table=POST /charges"],
+    "notes_to_input": ["repeated,topic=payments"],
     "second_group": ["unjudged,kind=crash,target=cache", "unjudged,kind=crash,target=accounts"],
     "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts"],
 }

@@ -120,7 +120,7 @@ def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record
 def _identity(run: Ledger, topic: str) -> _Identity | None:
     """Return the part of a topic's records that is the same in each run, if any is."""
     now, usual = run.topic(topic), run.base.topic(topic)
-    if (len(now.records), len(usual.records)) != (now.count, usual.count):
+    if len(now.records) < now.count or len(usual.records) < usual.count:
         return None  # some were only counted
     is_table = run.roles.is_table(topic)
     repeats = [TopicEntry(history, topic, is_table=is_table).records for history in run.base.history.repeats]

@@ -120,7 +120,8 @@ class _Known:
     def __init__(self, history: History, given: GivenRoles) -> None:
         self.has_listener = any(event.is_service for event in history.events)
         self.groups = {event.group: SERVICE for event in history.of("declared") if event.group}
-        self.topics = {event.topic: INPUT for event in history.of("seeded")}
+        seeded = {event.topic for event in history.of("seeded")}
+        self.topics = {topic: OUTPUT if _is_only_appended_to(history, topic) else INPUT for topic in seeded}
         self.lone_readers: dict[str, set[str]] = {}
         is_given = False
         for event in history.of("request", "assigned", "delivered", "stored"):
@@ -161,6 +162,14 @@ class _Known:
         if group == NO_GROUP:
             return SERVICE if SERVICE in senders else ""
         return self.groups.get(group, "")
+
+
+def _is_only_appended_to(history: History, topic: str) -> bool:
+    """Whether a declared service writes to a topic, and is sent none of the records that it wrote."""
+    own = [batch for batch in history.on_topic(topic, "stored") if batch.is_service]
+    reads = [sent for sent in history.on_topic(topic, "delivered") if sent.is_service]
+    first = {batch.place: batch.offset for batch in reversed(own)}
+    return bool(own) and not any(sent.end > first.get(sent.place, sent.end) for sent in reads)
 
 
 def _is_of_streams(topic: str, application_id: str) -> bool:
