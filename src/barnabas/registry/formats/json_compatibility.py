@@ -11,8 +11,11 @@ from fractions import Fraction
 from itertools import product
 from typing import Any, Final
 
+from barnabas.registry.formats import json_error_types
+from barnabas.registry.formats.json_error_types import ErrorTypes
 from barnabas.registry.formats.json_keywords import ASSERTIONS, BY_NAME, MANY, ONE, TYPES, Node
 from barnabas.registry.formats.json_patterns import Search
+from barnabas.registry.formats.problem import Problem
 from barnabas.registry.json_text import dump
 from barnabas.registry.limits import Budget
 
@@ -33,9 +36,22 @@ Names = frozenset[str] | None
 
 def problems(reader: Node, writer: Node) -> list[str]:
     try:
-        return _Comparison().compare(reader, writer, "$")
+        return [problem.message('"') for problem in _Comparison().compare(reader, writer, "$")]
     except (TypeError, AttributeError, LookupError, ValueError, ArithmeticError) as error:
         return [f"a keyword that its draft does not define cannot be compared: {error}"]
+
+
+def _renamed(found: list[Problem], error_types: ErrorTypes | None) -> list[Problem]:
+    """Give problems the names that Confluent reports for their enclosing keyword; None keeps their own."""
+    if error_types is None:
+        return found
+    return [Problem(problem.text, error_types) for problem in found]
+
+
+def _uncovered(found: list[Problem], change: str) -> list[Problem]:
+    """Add the name for a property or item that one schema declares and the other leaves to a subschema."""
+    name = f"{change}_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"
+    return [Problem(text, (*dict.fromkeys((*error_types, name)),)) for text, error_types in found]
 
 
 def _values(schema: dict[str, Any]) -> list[Any] | None:
@@ -66,7 +82,7 @@ class _Comparison:
         self._passed: dict[tuple[int, int, Names], tuple[Node, Node]] = {}
         self._sameness: dict[tuple[int, int], tuple[bool, Node, Node]] = {}
 
-    def compare(self, reader: Node, writer: Node, path: str, names: Names = None) -> list[str]:
+    def compare(self, reader: Node, writer: Node, path: str, names: Names = None) -> list[Problem]:
         """Return why `reader` may reject values of `writer`. A pair met again passes, to end recursion."""
         self._budget.spend(10 + len(path) // 1000)
         path = path[-200:]
@@ -74,14 +90,16 @@ class _Comparison:
         if reader.schema is True or writer.schema is False or pair in self._passed:
             return []
         if reader.schema is False:
-            return [f"{path}: the reader does not allow it"]
+            return [Problem(f"{path}: the reader does not allow it", ("TYPE_CHANGED",))]
         known = len(self._passed)
         self._passed[pair] = reader, writer  # which also keeps their ids from being reused
-        found: list[str] = []
+        found: list[Problem] = []
         if not self._is_same(reader, writer):
             self._budget.spend((len(reader.schema) + len(_asserted(writer))) // 10)
             mine, theirs = (Node(_asserted(node), node.resolver) for node in (reader, writer))
-            found = [text[:500] for text in self._combined(mine, theirs, path, names)[:_PROBLEMS_MAX]]
+            found = [one.shortened() for one in self._combined(mine, theirs, path, names)[:_PROBLEMS_MAX]]
+            if found:
+                found = _renamed(found, json_error_types.of_combination(mine.schema, theirs.schema))
         while found and len(self._passed) > known:  # later passes may have assumed that this pair passes
             self._passed.popitem()
         return found
@@ -129,7 +147,7 @@ class _Comparison:
         self._budget.spend((len(pairs) + len(mine.get("enum", ())) + len(mine.get("required", ()))) // 20)
         return targets + [(one.child(_as_schema(a)), other.child(_as_schema(b))) for a, b in pairs]
 
-    def _combined(self, reader: Node, writer: Node, path: str, names: Names) -> list[str]:
+    def _combined(self, reader: Node, writer: Node, path: str, names: Names) -> list[Problem]:
         mine, theirs = reader.schema, writer.schema
         if theirs.keys() == {"$ref"}:
             return self.compare(
@@ -146,20 +164,20 @@ class _Comparison:
             rest = Node(_without(mine, *_UNEVALUATED), reader.resolver)
             return [*self._unevaluated(reader, writer, path), *self.compare(rest, writer, path, names)]
         if parts := _conjuncts(reader):
-            return [text for one in parts for text in self.compare(one, writer, path, names)]
+            return [problem for one in parts for problem in self.compare(one, writer, path, names)]
         if parts := _conjuncts(writer):
             return self._against_parts(reader, writer, parts, path, names)
         if keyword := _choice_keyword(theirs):
             branches = [writer.child(one) for one in theirs[keyword]]
             left = self._unmatched(reader, branches, path, names) if keyword in mine else branches
-            return [text for one in left for text in self.compare(reader, one, path, names)]
+            return [problem for one in left for problem in self.compare(reader, one, path, names)]
         if keyword := _choice_keyword(mine):
             return self._choice(reader, keyword, writer, path, names)
         return list(self._keywords(reader, writer, path, names))
 
     def _against_parts(
         self, reader: Node, writer: Node, parts: list[Node], path: str, names: Names
-    ) -> list[str]:
+    ) -> list[Problem]:
         """Return the incompatibilities with a writer that is the conjunction of `parts`.
 
         There are none if each of the reader's constraints follows from some part.
@@ -206,7 +224,7 @@ class _Comparison:
             ]
         return found
 
-    def _unevaluated(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+    def _unevaluated(self, reader: Node, writer: Node, path: str) -> Iterator[Problem]:
         """Yield the incompatibilities caused by the reader's unevaluatedItems and unevaluatedProperties.
 
         They depend on all subschemas together, so the reader must evaluate all that the writer does.
@@ -215,10 +233,11 @@ class _Comparison:
             if reader.schema.get(keyword, True) is True:
                 continue
             others = writer.get(closing if closing in writer.schema else keyword)
-            yield from self.compare(reader.get(keyword), others, f"{path}.({keyword})")
+            found = self.compare(reader.get(keyword), others, f"{path}.({keyword})")
+            yield from _renamed(found, json_error_types.of_rest(keyword, reader.schema, writer.schema))
             for kind, name in sorted(self._evaluated(writer) - self._evaluated(reader)):
                 if kind.lower().endswith("properties") == (keyword == "unevaluatedProperties"):
-                    yield f"{path}.{name or kind}: the reader leaves it to {keyword}"
+                    yield Problem(f"{path}.{name or kind}: the reader leaves it to {keyword}")
 
     def _unmatched(self, reader: Node, branches: list[Node], path: str, names: Names) -> Iterator[Node]:
         """Yield the writer's anyOf or oneOf branches that no branch of the reader keeps or widens."""
@@ -244,93 +263,111 @@ class _Comparison:
             if match is None or (may_overlap and any(is_new)):
                 yield branch
 
-    def _choice(self, reader: Node, keyword: str, writer: Node, path: str, names: Names) -> list[str]:
+    def _choice(self, reader: Node, keyword: str, writer: Node, path: str, names: Names) -> list[Problem]:
         if len(types := _types(writer.schema)) > 1 and types != {"integer", "number"}:
             singles = (Node(writer.schema | {"type": one}, writer.resolver) for one in sorted(types))
-            return [text for one in singles for text in self._choice(reader, keyword, one, path, names)]
+            return [problem for one in singles for problem in self._choice(reader, keyword, one, path, names)]
         outcomes = (self.compare(reader.child(one), writer, path, names) for one in reader.schema[keyword])
         failures = []
         for found in outcomes:
             if not found:
                 # Open objects nearly always overlap in theory, as in a oneOf of event types.
                 overlaps = keyword == "oneOf" and types and "object" not in types and not all(outcomes)
-                return [f"{path}: it fits several branches of the reader's oneOf"] if overlaps else []
+                return (
+                    [Problem(f"{path}: it fits several branches of the reader's oneOf")] if overlaps else []
+                )
             failures.append(found)
-        near = [found for found in failures if not found[0].startswith(f"{path}: the writer allows the type")]
+        other_type = f"{path}: the writer allows the type"
+        near = [found for found in failures if not found[0].text.startswith(other_type)]
         return (
             min(near, key=len)
             if near
-            else [f"{path}: the reader's {keyword} lacks {' and '.join(sorted(types))}"]
+            else [Problem(f"{path}: the reader's {keyword} lacks {' and '.join(sorted(types))}")]
         )
 
-    def _keywords(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
+    def _keywords(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[Problem]:
         mine, theirs = reader.schema, writer.schema
         self._budget.spend((len(_values(mine) or ()) + len(_values(theirs) or ())) // 2)
         types = _types(theirs)
         if extra := types - _types(_without(mine, "enum", "const")):
-            yield f"{path}: the writer allows the type {', '.join(sorted(extra))}, and the reader does not"
+            text = f"{path}: the writer allows the type {', '.join(sorted(extra))}, and the reader does not"
+            yield Problem(text, ("TYPE_NARROWED" if extra == {"number"} else "TYPE_CHANGED",))
             return
-        if (allowed := _values(mine)) is not None:
-            if (written := _values(theirs)) is None:
-                yield f"{path}: the reader adds an enum or const"
-            elif lost := {dump(one, sort=True) for one in written} - {
-                dump(one, sort=True) for one in allowed
-            }:
-                yield f"{path}: the reader's enum lacks {', '.join(sorted(lost))[:200]}"
-        yield from (f"{path}: the reader's {name} is stricter" for name in _tightened(mine, theirs, types))
+        yield from _lost_values(mine, theirs, path)
+        for name in _tightened(mine, theirs, types):
+            yield _stricter(name, mine, theirs, path)
         for key in _UNCHANGED:
             if key in mine and (key != "pattern" or "string" in types):
                 one, other = (
                     Node({key: node.schema.get(key, False)}, node.resolver) for node in (reader, writer)
                 )
                 if key not in theirs or not self._is_same(one, other):
-                    yield f"{path}: the reader adds or changes {key}"
+                    of_pattern = ("PATTERN_CHANGED" if key in theirs else "PATTERN_ADDED",)
+                    text = f"{path}: the reader adds or changes {key}"
+                    yield Problem(text, of_pattern if key == "pattern" else ())
         for key in ("then", "else") if "if" in mine and "if" in theirs else ():
             found = self.compare(reader.get(key), writer.get(key), path, names)
-            yield from (f"{text}, where it changes if's {key}" for text in found)
+            yield from (Problem(f"{problem.text}, where it changes if's {key}") for problem in found)
         if "not" in mine and (
             "not" not in theirs or self.compare(writer.get("not"), reader.get("not"), path)
         ):
-            yield f"{path}: the reader's not excludes more"
+            error_type = "NOT_TYPE_EXTENDED" if "not" in theirs else "TYPE_CHANGED"
+            yield Problem(f"{path}: the reader's not excludes more", (error_type,))
         if "array" in types:
             yield from self._items(reader, writer, path)
         if "object" in types:
             yield from self._properties(reader, writer, path, names)
             yield from self._dependencies(reader, writer, path, names)
 
-    def _items(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+    def _items(self, reader: Node, writer: Node, path: str) -> Iterator[Problem]:
         (my_first, my_rest), (their_first, their_rest) = _item_schemas(reader), _item_schemas(writer)
         for index in range(max(len(my_first), len(their_first))):
             mine = my_first[index] if index < len(my_first) else my_rest
             theirs = their_first[index] if index < len(their_first) else their_rest
-            yield from self.compare(mine, theirs, f"{path}[{index}]")
-        yield from self.compare(my_rest, their_rest, f"{path}[*]")
+            found = self.compare(mine, theirs, f"{path}[{index}]")
+            if index >= len(their_first) and theirs.schema is True:
+                yield from _renamed(found, ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL",))
+            elif index >= len(their_first):
+                yield from _uncovered(found, "ITEM_ADDED")
+            elif index >= len(my_first) and mine.schema is False:
+                yield from _renamed(found, ("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL",))
+            elif index >= len(my_first):
+                yield from _uncovered(found, "ITEM_REMOVED")
+            else:
+                yield from found
+        found = self.compare(my_rest, their_rest, f"{path}[*]")
+        rest = _rest_keyword(reader.schema)
+        if rest != "items" or my_first or my_rest.schema is False:
+            yield from _renamed(found, json_error_types.of_rest(rest, reader.schema, writer.schema))
+        else:
+            yield from _renamed(found, None if "items" in writer.schema else ("SCHEMA_ADDED",))
         if (
             "items" not in reader.schema and "items" not in writer.schema
         ):  # additionalItems has no effect here, but Confluent checks it
-            yield from self.compare(
-                reader.get("additionalItems"), writer.get("additionalItems"), f"{path}[*]"
-            )
+            rest = "additionalItems"
+            found = self.compare(reader.get(rest), writer.get(rest), f"{path}[*]")
+            yield from _renamed(found, json_error_types.of_rest(rest, reader.schema, writer.schema))
         if "contains" in reader.schema:
             yield from self._contains(reader, writer, path)
 
-    def _contains(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+    def _contains(self, reader: Node, writer: Node, path: str) -> Iterator[Problem]:
         mine, theirs = reader.schema, writer.schema
         one, other = reader.get("contains"), writer.get("contains")
         if "contains" not in theirs or self.compare(one, other, path):
-            yield f"{path}: the reader adds or narrows contains"
+            yield Problem(f"{path}: the reader adds or narrows contains")
         elif mine.get("minContains", 1) > theirs.get("minContains", 1):
-            yield f"{path}: the reader's minContains is stricter"
+            yield _stricter("minContains", mine, theirs, path)
         elif "maxContains" in mine and (
             mine["maxContains"] < theirs.get("maxContains", math.inf) or self.compare(other, one, path)
         ):
-            yield f"{path}: the reader's maxContains is stricter"
+            yield _stricter("maxContains", mine, theirs, path)
 
-    def _properties(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
+    def _properties(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[Problem]:
         mine, theirs = (node.schema.get("properties", {}) for node in (reader, writer))
         for name in sorted(set(reader.schema.get("required", ())) - set(writer.schema.get("required", ()))):
             if not (isinstance(mine.get(name), dict) and "default" in mine[name]):
-                yield f"{path}.{name}: the reader requires it without a default, and the writer does not"
+                text = f"{path}.{name}: the reader requires it without a default, and the writer does not"
+                yield Problem(text, json_error_types.of_required(name, reader.schema, writer.schema))
         my_patterns, their_patterns = (node.schema.get("patternProperties", {}) for node in (reader, writer))
         for name in mine | theirs:
             if names is not None and name not in names:
@@ -349,10 +386,12 @@ class _Comparison:
             one = reader.child(my_patterns[pattern]) if pattern in my_patterns else _others(reader)
             sources = [writer.child(their_patterns[pattern])] if pattern in their_patterns else []
             for source in sources or [_others(writer), *map(writer.child, their_patterns.values())]:
-                yield from self.compare(one, source, f"{path}./{pattern}/")
-        yield from self.compare(_others(reader), _others(writer), f"{path}.(additionalProperties)")
+                yield from _renamed(self.compare(one, source, f"{path}./{pattern}/"), ())
+        found = self.compare(_others(reader), _others(writer), f"{path}.(additionalProperties)")
+        rest = _others_keyword(reader.schema)
+        yield from _renamed(found, json_error_types.of_rest(rest, reader.schema, writer.schema))
         allowed = writer.get("propertyNames")
-        yield from self.compare(reader.get("propertyNames"), allowed, f"{path}.(propertyNames)")
+        yield from _renamed(self.compare(reader.get("propertyNames"), allowed, f"{path}.(propertyNames)"), ())
 
     def _matching(self, patterns: dict[str, Any], name: str) -> Iterator[set[str]]:
         """Yield each set of patterns that may be the one that matches a name: several if that is unknown."""
@@ -363,30 +402,60 @@ class _Comparison:
 
     def _property(
         self, reader: Node, writer: Node, path: str, name: str, matching: set[str]
-    ) -> Iterator[str]:
+    ) -> Iterator[Problem]:
         sources = _governing(writer, name, matching)
+        is_added = name not in writer.schema.get("properties", ())
+        is_removed = name not in reader.schema.get("properties", ())
         for one in _governing(reader, name, matching):
             failures = [self.compare(one, source, path) for source in sources]
-            if (
-                all(failures)
-                and name not in writer.schema.get("properties", ())
-                and sources[0].schema is True
-            ):
-                yield (
+            if not all(failures):
+                continue
+            if is_added and sources[0].schema is True:
+                yield Problem(
                     f"{path}: the writer allows any value there, "
-                    'because it does not set "additionalProperties": false'
+                    'because it does not set "additionalProperties": false',
+                    json_error_types.of_added_property(name, reader.schema, writer.schema),
                 )
-            elif all(failures):
+            elif is_added:
+                yield from _uncovered(failures[0], "PROPERTY_ADDED")
+            elif is_removed and one.schema is False:
+                yield from _renamed(failures[0], ("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",))
+            elif is_removed:
+                yield from _uncovered(failures[0], "PROPERTY_REMOVED")
+            else:
                 yield from failures[0]
 
-    def _dependencies(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
+    def _dependencies(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[Problem]:
         for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
             for name, mine in reader.schema.get(keyword, {}).items():
                 theirs = writer.schema.get(keyword, {}).get(name, True)
-                if self.compare(
+                if found := self.compare(
                     reader.child(_as_schema(mine)), writer.child(_as_schema(theirs)), path, names
                 ):
-                    yield f"{path}.{name}: the reader's {keyword} are stricter"
+                    error_types = json_error_types.of_dependency(mine, theirs) or found[0].error_types
+                    yield Problem(f"{path}.{name}: the reader's {keyword} are stricter", error_types)
+
+
+def _stricter(keyword: str, mine: dict[str, Any], theirs: dict[str, Any], path: str) -> Problem:
+    error_types = json_error_types.of_limit(keyword, mine, theirs)
+    return Problem(f"{path}: the reader's {keyword} is stricter", error_types)
+
+
+def _lost_values(mine: dict[str, Any], theirs: dict[str, Any], path: str) -> Iterator[Problem]:
+    allowed, written = _values(mine), _values(theirs)
+    if allowed is None:
+        return
+    if written is None:
+        yield Problem(f"{path}: the reader adds an enum or const", ("TYPE_CHANGED",))
+        return
+    new, old = ({dump(value, sort=True) for value in values} for values in (allowed, written))
+    if not (lost := old - new):
+        return
+    if ("const" in mine) != ("const" in theirs):
+        error_type = "TYPE_CHANGED"
+    else:
+        error_type = "ENUM_ARRAY_NARROWED" if new < old else "ENUM_ARRAY_CHANGED"
+    yield Problem(f"{path}: the reader's enum lacks {', '.join(sorted(lost))[:200]}", (error_type,))
 
 
 def _governing(node: Node, name: str, matching: set[str]) -> list[Node]:
@@ -440,17 +509,23 @@ def _conjuncts(node: Node) -> list[Node]:
 
 
 def _others(node: Node) -> Node:
-    return node.get(
-        "additionalProperties" if "additionalProperties" in node.schema else "unevaluatedProperties"
-    )
+    return node.get(_others_keyword(node.schema))
+
+
+def _others_keyword(schema: dict[str, Any]) -> str:
+    return "additionalProperties" if "additionalProperties" in schema else "unevaluatedProperties"
+
+
+def _rest_keyword(schema: dict[str, Any]) -> str:
+    """Return the keyword for the items after an array's leading ones, in any draft."""
+    keyword = "additionalItems" if isinstance(schema.get("items"), list) else "items"
+    return keyword if keyword in schema else "unevaluatedItems"
 
 
 def _item_schemas(node: Node) -> tuple[list[Node], Node]:
     """Return the schemas of an array's leading items, and the schema of the rest, in any draft."""
-    is_old = isinstance(node.schema.get("items"), list)
-    first, rest = ("items", "additionalItems") if is_old else ("prefixItems", "items")
-    others = node.get(rest if rest in node.schema else "unevaluatedItems")
-    return [node.child(one) for one in node.schema.get(first, ())], others
+    first = "items" if isinstance(node.schema.get("items"), list) else "prefixItems"
+    return [node.child(one) for one in node.schema.get(first, ())], node.get(_rest_keyword(node.schema))
 
 
 def _tightened(mine: dict[str, Any], theirs: dict[str, Any], types: frozenset[str]) -> Iterator[str]:

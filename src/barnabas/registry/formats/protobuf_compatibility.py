@@ -1,10 +1,12 @@
 """Whether one Protobuf schema reads what another wrote, by the language guide's rules for updates."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from google.protobuf.descriptor_pb2 import FeatureSet, FileDescriptorProto
 
+from barnabas.registry.formats.problem import Problem
 from barnabas.registry.formats.protobuf_text import Field, type_name
 
 _SAME_ENCODING: Final = (
@@ -70,16 +72,21 @@ def _without_features(given: Any) -> Any:
 
 def side_problems(reading: Side, writing: Side) -> Iterator[str]:
     """Yield why the reader cannot read the writer's messages, or the imported ones that they use."""
+    return (problem.message('"') for problem in _problems(reading, writing))
+
+
+def _problems(reading: Side, writing: Side) -> Iterator[Problem]:
     reader, writer = reading.messages, writing.messages
     if reading.file.package != writing.file.package:
-        yield f"the package {writing.file.package!r} cannot be read as {reading.file.package!r}"
+        text = f"the package {writing.file.package!r} cannot be read as {reading.file.package!r}"
+        yield Problem(text, ("PACKAGE_CHANGED",))
         return
     own = messages_by_name([writing.file])
     pending = [(name, name) for name, one in own.items() if not one.options.map_entry]
     seen = set(pending)
     for my_name, their_name in pending:
         if my_name not in reader:
-            yield f"message {their_name[1:]}: the reader lacks it"
+            yield Problem(f"message {their_name[1:]}: the reader lacks it", ("MESSAGE_REMOVED",))
             continue
         mine, theirs = (
             {one.number: one for one in side.field} for side in (reader[my_name], writer[their_name])
@@ -89,18 +96,23 @@ def side_problems(reading: Side, writing: Side) -> Iterator[str]:
             for number in mine.keys() & theirs.keys()
             if reading.has_label(my_name, mine[number]) and writing.has_label(their_name, theirs[number])
         }
-        for number, reason in (
+        # For a change inside an imported message, Confluent also reports the field that has its type.
+        of_import = () if their_name in own else ("FIELD_NAMED_TYPE_CHANGED",)
+        for number, problem in (
             *_fields(mine, theirs, labelled),
             *_oneofs(reader[my_name], writer[their_name]),
         ):
-            yield f"field {my_name[1:]}.{(mine.get(number) or theirs[number]).name} ({number}): {reason}"
+            where = f"field {my_name[1:]}.{(mine.get(number) or theirs[number]).name} ({number})"
+            yield Problem(f"{where}: {problem.text}", problem.error_types + of_import)
         for number in sorted(mine.keys() & theirs.keys()):
             pair = mine[number].type_name, theirs[number].type_name
             if pair[0] not in reader or pair[1] not in writer:
                 continue
             if pair[0] != pair[1] and reading.local_name(pair[0]) != writing.local_name(pair[1]):
                 where = f"field {my_name[1:]}.{mine[number].name} ({number})"
-                yield f"{where}: {pair[1][1:]} cannot be read as {pair[0][1:]}"
+                has_map = reader[pair[0]].options.map_entry or writer[pair[1]].options.map_entry
+                error_type = "FIELD_KIND_CHANGED" if has_map else "FIELD_NAMED_TYPE_CHANGED"
+                yield Problem(f"{where}: {pair[1][1:]} cannot be read as {pair[0][1:]}", (error_type,))
             elif pair not in seen:
                 seen.add(pair)
                 pending.append(pair)
@@ -110,15 +122,20 @@ def _kind(field: Any) -> str:
     return str(Field.Type.Name(field.type)).removeprefix("TYPE_").lower()
 
 
-def _fields(mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]) -> Iterator[tuple[int, str]]:
-    """Yield (field number, reason) for each incompatible field.
+def _fields(
+    mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]
+) -> Iterator[tuple[int, Problem]]:
+    """Yield (field number, problem) for each incompatible field.
 
     As in Confluent, a numeric field in `labelled` must keep its label.
     """
     for number, field in mine.items():
         source = theirs.get(number)
+        is_labelled_number = number in labelled and field.type not in _DELIMITED
+        of_label = ("FIELD_NUMERIC_LABEL_CHANGED",) if is_labelled_number else ()
         if field.label == Field.LABEL_REQUIRED and (source is None or source.label != Field.LABEL_REQUIRED):
-            yield number, "the reader requires it, and the writer does not"
+            error_types = ("REQUIRED_FIELD_ADDED",) if source is None else of_label
+            yield number, Problem("the reader requires it, and the writer does not", error_types)
         if source is None:
             continue
         kinds = {_kind(field), _kind(source)}
@@ -127,19 +144,24 @@ def _fields(mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]) ->
                 f"{'group ' * (one.type == Field.TYPE_GROUP)}{type_name(one).lstrip('.')}"
                 for one in (source, field)
             ]
-            yield number, "{} cannot be read as {}".format(*names)
+            error_type = "FIELD_KIND_CHANGED" if kinds & {"message", "group"} else "FIELD_SCALAR_KIND_CHANGED"
+            yield number, Problem("{} cannot be read as {}".format(*names), (error_type,))
         elif field.type in _DELIMITED or field.label == source.label:
             continue
         elif source.label == Field.LABEL_REPEATED:
-            yield number, "a number is repeated in the writer only, and repeated numbers may be packed"
+            text = "a number is repeated in the writer only, and repeated numbers may be packed"
+            yield number, Problem(text, of_label)
         elif number in labelled and field.label != Field.LABEL_REQUIRED:
-            yield number, "a number cannot change its label"
+            yield number, Problem("a number cannot change its label", of_label)
     for number in sorted(theirs.keys() - mine.keys()):
         if theirs[number].label == Field.LABEL_REQUIRED:
-            yield number, "the writer requires it, and the reader lacks it"
+            yield (
+                number,
+                Problem("the writer requires it, and the reader lacks it", ("REQUIRED_FIELD_REMOVED",)),
+            )
 
 
-def _oneofs(reader: Any, writer: Any) -> Iterator[tuple[int, str]]:
+def _oneofs(reader: Any, writer: Any) -> Iterator[tuple[int, Problem]]:
     mine, theirs = (
         {
             one.number: message.oneof_decl[one.oneof_index].name
@@ -153,14 +175,17 @@ def _oneofs(reader: Any, writer: Any) -> Iterator[tuple[int, str]]:
     successors = {oneof: oneof for oneof in mine.values() if oneof is not None}
     successors |= {oneof: found for number, oneof in theirs.items() if oneof and (found := mine.get(number))}
     first: dict[str, int] = {}
+    moved_in = Counter(mine.get(number) for number, oneof in theirs.items() if oneof is None)
     for number, oneof in theirs.items():
         if mine.get(number) is None:
             if oneof in successors and (number not in mine or oneof in mine.values()):
-                yield number, f"the reader's oneof {successors[oneof]} lacks it, and would appear to be unset"
+                text = f"the reader's oneof {successors[oneof]} lacks it, and would appear to be unset"
+                yield number, Problem(text, ("ONEOF_FIELD_REMOVED",))
         elif (mine_oneof := mine[number]) is not None:
             other = first.setdefault(mine_oneof, number)
             if other != number and (oneof is None or theirs[other] != oneof):
-                yield (
-                    number,
-                    f"the writer may set it with field {other}, but oneof {mine_oneof} keeps only one",
-                )
+                text = f"the writer may set it with field {other}, but oneof {mine_oneof} keeps only one"
+                if moved_in[mine_oneof] > 1:
+                    yield number, Problem(text, ("MULTIPLE_FIELDS_MOVED_TO_ONEOF",))
+                else:
+                    yield number, Problem(text, ("FIELD_MOVED_TO_EXISTING_ONEOF",))
