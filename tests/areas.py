@@ -43,6 +43,7 @@ AREAS = {
         interop/test_transaction_takeover.py
     """,
     "libraries": "clients install release/test_one_dependency.py smoke",
+    "floors": "install/test_floors.py",
     "release": "release",
     "imitations": "platforms",
     "windows": "release/test_wine.py",

@@ -24,13 +24,6 @@ PIP = [sys.executable, "-m", "pip", "--quiet"]
 pytestmark = pytest.mark.timeout(900)
 
 
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("wheel")
-    subprocess.check_call([*PIP, "wheel", "--no-deps", "--wheel-dir", folder, ROOT])
-    return next(folder.glob("*.whl"))
-
-
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("state", released_data.STATES)
 def test_data_of_the_first_release_opens_with_nothing_missing(state, tmp_path):

@@ -41,7 +41,7 @@ def test_the_hint_uses_the_environments_installer(tmp_path, monkeypatch, file, h
     monkeypatch.setattr(sys, "prefix", str(prefix))
     monkeypatch.setattr(sys, "executable", "/my env/python")
     monkeypatch.setattr(extras, "find_spec", lambda _: has_pip)
-    assert extras.install_hint("testing") == f"the testing extra: {command} 'trustme>=1.2'"
+    assert extras.install_hint("testing") == f"the testing extra: {command} 'trustme>=0.6'"
 
 
 def test_the_hint_for_a_checkout_that_is_not_installed_names_its_path(monkeypatch):
