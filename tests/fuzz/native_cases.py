@@ -17,6 +17,8 @@ from functools import partial
 from pathlib import Path
 from unittest import mock
 
+from xxhash import xxh3_128_digest
+
 from barnabas import native
 from barnabas.base.errors import DecodeError
 from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
@@ -27,12 +29,12 @@ from barnabas.handlers.api import api_00_produce
 from barnabas.protocol import frames, messages, schema
 from barnabas.protocol.native_decoder import MESSAGES
 from barnabas.protocol.record_batch_builder import encode_records_in_python
-from barnabas.protocol.record_places import locate_records_in_python
-from barnabas.protocol.record_walk import walk_records_in_python
+from barnabas.protocol.record_walk import find_record_in_python, walk_records_in_python
 from barnabas.protocol.records import encode_record
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.compaction import record_work
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState, pack_producers_in_python
 from barnabas.system.region import FileSlice, LeasedFile
@@ -83,8 +85,50 @@ def record_cases(rng):
     section = corrupted(b"".join(records), rng)
     count += rng.choice((0, 0, 0, 0, 0, 1, -1, 1 << 31))
     yield native.extension.walk_records, walk_records_in_python, (section, count)
-    position = rng.choice((0, 0, 0, rng.randrange(200)))
-    yield native.extension.locate_records, locate_records_in_python, (section, position, count, count != 2)
+    times = [rng.choice((0, random_scalar("int8", rng), random_scalar("int64", rng))) for _ in range(3)]
+    wanted = section, count, *times[:2], rng.choice((-1, 0, 2, 1 << 40))
+    yield native.extension.find_record, find_record_in_python, wanted
+    verdicts = unpadded(bytes(rng.randrange(5) for _ in range(count % 8)))
+    copied = section, verdicts, times[0], rng.choice((None, times[1])), rng.choice((None, times[2]))
+    yield native.extension.keep_records, record_work.keep_records_in_python, copied
+
+
+def map_and_judge(map_keys, judge_records, batches, *, slots, first_offset, seed, tombstones_stay):
+    """Map batches as compaction does, until the table is full. Return all that the two functions leave."""
+    table, verdicts = bytearray(slots * record_work.SLOT_BYTES), bytearray(b"\4") * (seed % 40)
+    keyed, room, results = (table, xxh3_128_digest, seed), slots - 1, []
+    for batch in batches:
+        results.append(map_keys(*batch, *keyed, room, verdicts, first_offset))
+        room -= results[-1][1]
+    end_offset = max(end for _, _, end in results)
+    judged = [judge_records(*batch, *keyed, end_offset, tombstones_stay) for batch in batches]
+    return results, table, verdicts, judged
+
+
+def compaction_cases(rng):
+    batches, offset = [], (start := rng.choice((0, 250, (1 << 63) - 99)))
+    for _ in range(rng.randrange(1, 4)):
+        deltas = sorted(rng.sample(range(12), rng.randrange(1, 13)))
+        keys = (None, b"", *(bytes([number]) * number for number in range(1, 12)))
+        section = b"".join(
+            encode_record(0, delta, rng.choice(keys), rng.choice((None, b"", b"value")), [])
+            for delta in deltas
+        )
+        count = len(deltas) + (rng.choice((1, -1, -99, 1 << 30)) if rng.random() < 0.05 else 0)
+        last_delta = rng.choice((deltas[-1], 11, 11, 11, 11, 11, len(deltas) - 1, 5))
+        section = corrupted(section, rng) if rng.random() < 0.2 else unpadded(section)
+        batches.append((section, count, offset, last_delta))
+        offset += 12
+    run = partial(
+        map_and_judge,
+        batches=batches,
+        slots=rng.randrange(1, 20),
+        first_offset=start + rng.choice((0, 0, 5)),
+        seed=rng.getrandbits(64),
+        tombstones_stay=rng.random() < 0.5,
+    )
+    in_c = partial(run, native.extension.map_keys, native.extension.judge_records)
+    yield in_c, partial(run, record_work.map_keys_in_python, record_work.judge_records_in_python), ()
 
 
 def request_cases(rng):
@@ -195,6 +239,7 @@ def compare(rounds, seed):
     for number in range(rounds):
         kinds = (
             record_cases,
+            compaction_cases,
             request_cases,
             response_cases,
             commit_cases,

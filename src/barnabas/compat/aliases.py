@@ -156,6 +156,7 @@ MODULES: dict[str, str] = {
     "web.partition_families": ".web.metrics.partitions",
     "web.transaction_catalogue": ".web.metrics.transactions",
     "web.transaction_families": ".web.metrics.transactions",
+    "protocol.record_places": ".compat.record_places",
     "testing.exploration.comparison": ".compat.comparison",
     "testing.exploration.links": ".compat.links",
     "testing.exploration.logins": ".compat.logins",
@@ -505,6 +506,9 @@ NAMES: dict[str, dict[str, str]] = {
     "replica.produce": {"": "LOG_START_UNTOLD=ERRORS_WITHOUT_LOG_START"},
     "server.log_cleaning": {".base.clock": "Clock", "": "FIRST_LOOK_MS=FIRST_CHECK_MS"},
     "server.worker_threads": {"": "HelperThreads=WorkerThreads"},
+    "storage.compaction.batch_filter": {".compat.compaction": "Kept rewritten_batch"},
+    "storage.compaction.batch_rewrite": {".compat.compaction": "Kept rewritten_batch"},
+    "storage.compaction.offset_map": {".compat.compaction": "WAITING_KEYS_MAX"},
     "storage.compaction.task_json": {"": "decode_answer=decode_reply"},
     "storage.log_cleaner.trouble": {"": "NO_ROOM=DISK_FULL NOT_THE_DISK=RESOURCE_SHORTAGES"},
     "storage.segment_age": {"": "SegmentAge=MaxTimestamp read_age=read_max_timestamp"},
@@ -677,6 +681,10 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "coordinator.share.group": {"ShareGroup": {_LONG: "recheck rechecks subscribe subscribed topics_after"}},
     "handlers.routes": {"Bound": {_LONG: "inline_entries_max"}},
     "security.authorizer": {"Authorizer": {_LONG: "reserve"}},
+    "storage.compaction.offset_map": {"OffsetMap": {".compat.compaction": "offsets_of put_all"}},
+    "storage.compaction.verdicts": {
+        "Verdicts": {".compat.compaction": "mark_keyless mark_seen mark_tombstones"}
+    },
     "storage.log_cleaner.run": {"CleaningRun": {_LONG: "checkpoint_failures"}},
     "controller.controller": {"Controller": {_LONG: "delete_topics"}},
     "metadata.image_types": {"MetadataDelta": {".compat.storage": "topic_names_deleted"}},

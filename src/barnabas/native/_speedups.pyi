@@ -18,6 +18,7 @@ from barnabas.replica.grants import Grant, Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.storage.batch_scan import BatchHead
+from barnabas.storage.compaction import record_work
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.producer_state.states import EndTransactionMarker
@@ -140,9 +141,12 @@ class Extension(Protocol):
 
     # Records and producers
     def walk_records(self, section: Buffer, count: int, /) -> tuple[int, int, int, int]: ...
-    def locate_records(
-        self, section: bytes, position: int, count: int, wants_keys: bool, /
-    ) -> tuple[list[int], list[int], list[bytes | None], list[int]]: ...
+    def find_record(
+        self, section: Buffer, count: int, base_timestamp: int, timestamp_min: int, delta_min: int, /
+    ) -> tuple[int, int, int] | None: ...
+    map_keys = staticmethod(record_work.map_keys_in_python)
+    judge_records = staticmethod(record_work.judge_records_in_python)
+    keep_records = staticmethod(record_work.keep_records_in_python)
     def encode_records(self, pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]: ...
     def pack_producers(self, states: list[ProducerState], /) -> tuple[bytes, bytes]: ...
 

@@ -3,7 +3,10 @@
 
 static PyMethodDef functions[] = {
     {"walk_records", walk_records, METH_VARARGS, "See protocol/record_walk.py."},
-    {"locate_records", locate_records, METH_VARARGS, "See protocol/record_places.py."},
+    {"find_record", find_record, METH_VARARGS, "See protocol/record_walk.py."},
+    {"map_keys", map_keys, METH_VARARGS, "See storage/compaction/record_work.py."},
+    {"judge_records", judge_records, METH_VARARGS, "See storage/compaction/record_work.py."},
+    {"keep_records", keep_records, METH_VARARGS, "See storage/compaction/record_work.py."},
     {"encode_fetch_response", encode_fetch_response, METH_VARARGS, "See fetch/response.py."},
     {"encode_produce_response", encode_produce_response, METH_VARARGS, "See handlers/api/api_00_produce.py."},
     {"decode_message", decode_message, METH_VARARGS, "See protocol/native_decoder.py."},

@@ -78,7 +78,10 @@ typedef struct {
 Py_ssize_t summarize_records(Cursor *in, Py_ssize_t count, RecordSummary *summary);
 
 PyObject *walk_records(PyObject *module, PyObject *args);
-PyObject *locate_records(PyObject *module, PyObject *args);
+PyObject *find_record(PyObject *module, PyObject *args);
+PyObject *map_keys(PyObject *module, PyObject *args);
+PyObject *judge_records(PyObject *module, PyObject *args);
+PyObject *keep_records(PyObject *module, PyObject *args);
 PyObject *send_spans(PyObject *module, PyObject *args);
 PyObject *read_nowait(PyObject *module, PyObject *args);
 PyObject *encode_fetch_response(PyObject *module, PyObject *args);

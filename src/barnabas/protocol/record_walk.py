@@ -1,4 +1,4 @@
-"""Validates and summarizes a batch's records without creating objects for them.
+"""Validates, summarizes and searches a batch's records without creating objects for them.
 
 A leader looks at every record: the largest timestamp goes into the time index, a compacted topic needs keys,
 and a malformed record would stop every consumer at its offset. This is the reference for `native/records.c`.
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from barnabas.base.errors import DecodeError
 from barnabas.native import accelerated
+from barnabas.protocol.records import wrap_int64
 from barnabas.protocol.varint import decode_varint, decode_varlong
 from barnabas.system.disk import Buffer
 
@@ -58,6 +59,29 @@ def walk_records_in_python(section: Buffer, count: int, /) -> tuple[int, int, in
 
 
 walk_records = accelerated("walk_records", walk_records_in_python)
+
+
+def find_record_in_python(
+    section: Buffer, count: int, base_timestamp: int, timestamp_min: int, delta_min: int, /
+) -> tuple[int, int, int] | None:
+    """Return the timestamp, offset delta and end of the first record that reaches both minimums, if any.
+
+    Raises:
+        DecodeError: that record or an earlier one is malformed.
+    """
+    position, end = 0, len(section)
+    for index in range(count):
+        try:
+            position, timestamp_delta, offset_delta, _ = read_record(section, position, end)
+        except DecodeError as error:
+            raise malformed_record(index, count) from error
+        timestamp = wrap_int64(base_timestamp + timestamp_delta)
+        if timestamp >= timestamp_min and offset_delta >= delta_min:
+            return timestamp, offset_delta, position
+    return None
+
+
+find_record = accelerated("find_record", find_record_in_python)
 
 
 def malformed_record(index: int, count: int) -> DecodeError:

@@ -7,8 +7,9 @@ deferred while a worker thread loads the pages, and each retry reads further ahe
 from __future__ import annotations
 
 import logging
-from collections import Counter, defaultdict
+from collections import Counter, deque
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import TIME_SEARCH_TRIES_MAX
@@ -32,7 +33,7 @@ from barnabas.storage.offset_lookup import (
     SearchPausedError,
     SearchProgress,
 )
-from barnabas.storage.remote_tier import RemotePendingError
+from barnabas.storage.remote_tier import RemotePendingError, RemoteTier
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.timing.owners import closing_on_error, is_gone
 from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
@@ -47,6 +48,17 @@ SCAN_BYTES_MAX = 16 * 1024 * 1024
 _EARLIEST = frozenset((EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP))
 _NOT_AVAILABLE_SINCE_VERSION = 5
 _NO_ERROR = ErrorCode.NONE
+_NAMED_TWICE = ListOffsetsResult(error_code=ErrorCode.INVALID_REQUEST)
+
+
+@dataclass(slots=True)
+class _Search:
+    """The lookup in one partition. `tries` is how often it has waited for the disk."""
+
+    request: ListOffsetsPartition
+    tries: int
+    progress: SearchProgress
+    result: ListOffsetsResult = _NAMED_TWICE
 
 
 class OffsetsByTime:
@@ -86,19 +98,11 @@ class OffsetsByTime:
         owner: Hashable | None,
         tries: int,
     ) -> Steps[None]:
-        progress: dict[int, SearchProgress] = defaultdict(dict)
-        results = None
-        while results is None:
-            try:
-                results = yield from self._find(
-                    params, requests, _scan_bytes(tries, self._lookups.tries_max), progress
-                )
-            except ColdReadError as cold:
-                tries += 1
-                yield from self._lookups.wait(cold, owner)
-            except Exception:
-                _log.exception("internal error while looking up offsets")
-                results = [ListOffsetsResult(error_code=ErrorCode.UNKNOWN_SERVER_ERROR)] * len(requests)
+        try:
+            results = yield from self._find(params, requests, owner, tries)
+        except Exception:
+            _log.exception("internal error while looking up offsets")
+            results = [ListOffsetsResult(error_code=ErrorCode.UNKNOWN_SERVER_ERROR)] * len(requests)
         if not is_gone(owner):
             with closing_on_error(owner):
                 respond(results)
@@ -107,67 +111,65 @@ class OffsetsByTime:
         self,
         params: ListOffsetsParams,
         requests: Sequence[ListOffsetsPartition],
-        scan_bytes: int | None,
-        progress: dict[int, SearchProgress],
+        owner: Hashable | None,
+        tries: int,
     ) -> Steps[list[ListOffsetsResult]]:
         asked = Counter((request.topic, request.partition) for request in requests)
-        results: list[ListOffsetsResult] = []
-        cold: ColdReadError | None = None
-        pending: list[int] = []
-        for number, request in enumerate(requests):
-            try:
-                if asked[request.topic, request.partition] > 1:
-                    raise ApiError(ErrorCode.INVALID_REQUEST)
-                results.append((yield from self._search(params, request, scan_bytes, progress[number])))
-            except ApiError as error:
-                results.append(ListOffsetsResult(error_code=error.code))
-            except RemotePendingError:
-                pending.append(number)
-                results.append(ListOffsetsResult(error_code=ErrorCode.REQUEST_TIMED_OUT))
-            except ColdReadError as met:
-                cold = met if cold is None else cold.joined(met)
-                if len(cold.ranges) >= RANGES_MAX:
-                    break
-            yield None
-        if cold is not None:
-            raise cold
+        searches = [_Search(request, tries, {}) for request in requests]
+        distinct = [
+            search for search in searches if asked[search.request.topic, search.request.partition] == 1
+        ]
+        downloading = yield from self._run(params, distinct, owner)
         # All downloads have started by now, so waiting for one at a time costs nothing.
         timed_out = None
-        while pending:
-            number = pending[0]
-            request = requests[number]
-            try:
-                results[number] = yield from self._search(params, request, scan_bytes, progress[number])
-            except ApiError as error:
-                results[number] = ListOffsetsResult(error_code=error.code)
-            except RemotePendingError:
-                remote = self._partitions.get(request.topic, request.partition).log.remote
-                assert remote is not None
-                timed_out = timed_out or remote.lookup_deadline(params.timeout_ms)
-                if not timed_out():
-                    yield from wait_for(remote.retry_later)
-                    continue
-            del pending[0]
-            yield None
-        return results
+        for search, remote in downloading:
+            timed_out = timed_out or remote.lookup_deadline(params.timeout_ms)
+            while (yield from self._run(params, [search], owner)) and not timed_out():
+                yield from wait_for(remote.retry_later)
+        return [search.result for search in searches]
 
-    def _search(
-        self,
-        params: ListOffsetsParams,
-        request: ListOffsetsPartition,
-        scan_bytes: int | None,
-        progress: SearchProgress,
-    ) -> Steps[ListOffsetsResult]:
-        while True:
-            partition = self._partitions.get(request.topic, request.partition)
+    def _run(
+        self, params: ListOffsetsParams, searches: list[_Search], owner: Hashable | None
+    ) -> Steps[list[tuple[_Search, RemoteTier]]]:
+        """Give each search its result, and return those that wait for a download from tiered storage.
+
+        Searches that miss the page cache wait for the disk together, and only they are repeated.
+        """
+        waiting, deferred, downloading = deque(searches), list[_Search](), []
+        cold: ColdReadError | None = None
+        tries_max = self._lookups.tries_max
+        while waiting:
+            search = waiting.popleft()
+            request, work = search.request, None
             try:
-                return list_offset(partition, params, request, scan_bytes, progress)
+                partition = self._partitions.get(request.topic, request.partition)
+                scan_bytes = _scan_bytes(search.tries, tries_max)
+                search.result = list_offset(partition, params, request, scan_bytes, search.progress)
             except SearchPausedError as paused:
                 work = paused.work
-            if work is None:
-                yield None
+                waiting.appendleft(search)
+            except ApiError as error:
+                search.result = ListOffsetsResult(error_code=error.code)
+            except RemotePendingError:
+                assert partition.log.remote is not None
+                search.result = ListOffsetsResult(error_code=ErrorCode.REQUEST_TIMED_OUT)
+                downloading.append((search, partition.log.remote))
+            except ColdReadError as met:
+                cold = met if cold is None else cold.joined(met)
+                search.tries += 1
+                deferred.append(search)
+            if work is not None:
+                try:
+                    yield from in_thread(work)
+                except ApiError as error:
+                    waiting.popleft().result = ListOffsetsResult(error_code=error.code)
+            elif cold is not None and (len(cold.ranges) >= RANGES_MAX or not waiting):
+                yield from self._lookups.wait(cold, owner)
+                waiting.extendleft(reversed(deferred))
+                cold, deferred = None, []
             else:
-                yield from in_thread(work)
+                yield None
+        return downloading
 
 
 def _scan_bytes(tries: int, tries_max: int) -> int | None:

@@ -69,6 +69,6 @@ class BatchReader:
             piece_bytes=end - position,
         )  # fmt: skip
         for _, header, batch in verifier.batches(end):
-            yield bytes(batch), BatchHeader._make(header)
+            yield batch.tobytes(), tuple.__new__(BatchHeader, header)  # a third of the cost of _make
         if verifier.flaw is not None:
             raise CorruptBatchError(self._file, verifier.position, verifier.flaw.what)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.protocol.compression import DecompressedTooLargeError, decompress_quickly
 from barnabas.protocol.record_batch import (
+    CODEC_MASK,
     HEADER_BYTES,
     TIMESTAMP_TYPE_BIT,
     BatchHeader,
@@ -21,8 +22,7 @@ from barnabas.protocol.record_batch import (
     parse_header,
     records_section,
 )
-from barnabas.protocol.record_walk import read_record
-from barnabas.protocol.records import wrap_int64
+from barnabas.protocol.record_walk import find_record
 from barnabas.protocol.records_one_by_one import RecordTooLargeError, check_record_sizes
 from barnabas.storage import cold_lookup
 from barnabas.storage.batch_scan import BatchPlace, corrupt, find_timestamp
@@ -64,6 +64,7 @@ SearchProgress = dict[tuple[LogSegment, int], int | TimestampOffset]
 
 _READS_PER_STEP = 4096
 _AGES_PER_STEP = 32
+_ANY_TIMESTAMP = -(2**63)
 
 
 def find_offset_for_timestamp(
@@ -162,7 +163,7 @@ def _search_segment(
             header = parse_header(batch, 0)
             if not quickly:
                 return _search_records(header, records_section(batch, 0, header), wanted)
-            section = decompress_quickly(header.codec, batch[HEADER_BYTES:], header.records_count)
+            section = decompress_quickly(header.codec, memoryview(batch)[HEADER_BYTES:], header.records_count)
             if section is None:
                 raise SearchPausedError(partial(search_slowly, batch, place))
             return _search_records(header, section, wanted)
@@ -207,19 +208,21 @@ def search_batches(
 
 
 def _search_records(header: BatchHeader, section: Buffer, wanted: _Wanted) -> TimestampOffset | None:
-    position, is_compressed = 0, bool(header.codec)
-    for _ in range(header.records_count):
-        start = position
-        position, timestamp_delta, offset_delta, _ = read_record(section, start, len(section))
-        if is_compressed:
-            check_record_sizes(section, wanted.record_bytes_max, start, position)
-        timestamp = wrap_int64(header.base_timestamp + timestamp_delta)
-        if header.attributes & TIMESTAMP_TYPE_BIT:
-            timestamp = header.max_timestamp
-        offset = header.base_offset + offset_delta
-        if timestamp >= wanted.timestamp and offset >= wanted.from_offset:
-            return TimestampOffset(timestamp, offset, header.partition_leader_epoch)
-    return None
+    """Search the records of a batch whose max timestamp is at least the wanted one."""
+    has_append_time = header.attributes & TIMESTAMP_TYPE_BIT
+    found = find_record(
+        section,
+        header.records_count,
+        header.base_timestamp,
+        _ANY_TIMESTAMP if has_append_time else wanted.timestamp,
+        wanted.from_offset - header.base_offset,
+    )
+    if header.attributes & CODEC_MASK:
+        check_record_sizes(section, wanted.record_bytes_max, 0, found[2] if found else None)
+    if found is None:
+        return None
+    timestamp = header.max_timestamp if has_append_time else found[0]
+    return TimestampOffset(timestamp, header.base_offset + found[1], header.partition_leader_epoch)
 
 
 def _reader(segment: LogSegment, scan_bytes: int | None) -> Callable[[int, int], Buffer]:

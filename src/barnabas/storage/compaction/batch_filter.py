@@ -15,20 +15,23 @@ records.
 from collections.abc import Iterable
 
 from barnabas.base.limits import RECORD_BYTES_MAX
-from barnabas.protocol.compression import Codec, decompress
+from barnabas.protocol.compression import decompress
 from barnabas.protocol.control_records import ControlType, parse_control_type
 from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import (
     CODEC_MASK,
+    CONTROL_BIT,
     HEADER_BYTES,
     NO_PRODUCER_ID,
+    TRANSACTIONAL_BIT,
     BatchHeader,
 )
-from barnabas.protocol.record_places import RecordPlaces, iter_record_places
+from barnabas.protocol.record_walk import parse_record
 from barnabas.protocol.records_one_by_one import check_record_sizes
-from barnabas.storage.compaction.batch_rewrite import Kept, emptied_batch, rewritten_batch
+from barnabas.storage.compaction.batch_rewrite import batch_by_verdicts, emptied_batch
 from barnabas.storage.compaction.cleaned_segment import WrittenBatch
 from barnabas.storage.compaction.offset_map import OffsetMap
+from barnabas.storage.compaction.record_work import check_count
 from barnabas.storage.compaction.task import NO_DATA_OFFSET, ActiveProducer, CleaningStatistics
 from barnabas.storage.compaction.transactions import CleanedTransactions
 from barnabas.storage.compaction.verdicts import Verdicts
@@ -71,12 +74,11 @@ class BatchFilter:
 
     def filter(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
         """Return a batch without its obsolete records, or None to drop it. Raises DecodeError."""
-        if header.is_control:
+        if header.attributes & CONTROL_BIT:
             return self._filter_control(batch, header)
-        is_aborted = self._transactions.on_data_batch(
-            header.last_offset, header.producer_id, is_transactional=header.is_transactional
-        )
-        if is_aborted:
+        if header.attributes & TRANSACTIONAL_BIT and self._transactions.on_data_batch(
+            header.last_offset, header.producer_id, is_transactional=True
+        ):
             self._statistics.records_read += header.records_count if self._must_keep(header) else 0
             return self._without_records(batch, header)
         return self._filter_data(batch, header)
@@ -108,81 +110,36 @@ class BatchFilter:
             return self._without_records(batch, header)
         self._statistics.records_read += header.records_count
         if is_removable and self._sets_horizon(horizon_ms):
-            section = records_of(batch, header)
-            kept = Kept()
-            for places in iter_record_places(section, header.records_count, is_dense=False):
-                kept.add_all(places)
-            return self._rewritten(section, header, kept, self._horizon_ms)
+            all_stay = bytearray([Verdicts.STAYS]) * header.records_count
+            return self._rewritten(records_of(batch, header), header, all_stay, self._horizon_ms)
         return self._unchanged(batch, header)
 
     # Records -----------------------------------------------------------------------------------
 
     def _filter_data(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
-        count = header.records_count
+        count, horizon_ms = header.records_count, header.delete_horizon_ms
         self._statistics.records_read += count
-        is_dense = count == header.last_offset_delta + 1
-        horizon_ms = header.delete_horizon_ms
-        if is_dense and horizon_ms is None and header.last_offset <= self._map.latest_offset:
+        section = verdicts = None
+        is_mapped = header.base_offset + header.last_offset_delta <= self._map.latest_offset
+        if is_mapped and horizon_ms is None and count == header.last_offset_delta + 1:
             verdicts = self._verdicts.of_batch(header.base_offset, count)
-            if verdicts is not None:
-                return self._filter_by_verdicts(batch, header, verdicts)
-        section = records_of(batch, header, self._record_bytes_max)
-        tombstones_stay = not self._has_passed(horizon_ms)
-        kept = Kept()
-        for places in iter_record_places(
-            section, count, is_dense=is_dense, offset_delta_max=header.last_offset_delta
-        ):
-            self._choose(places, header.base_offset, kept, tombstones_stay=tombstones_stay)
-        if kept.count == 0:
-            return self._without_records(batch, header)
-        sets_horizon = kept.has_tombstone and self._sets_horizon(horizon_ms)
-        if kept.count == count and not sets_horizon:
+        if verdicts is None:
+            section = records_of(batch, header, self._record_bytes_max)
+            verdicts = self._map.judge_batch(
+                section, header, tombstones_stay=not self._has_passed(horizon_ms)
+            )
+        with_value = verdicts.count(Verdicts.STAYS)
+        if with_value == count and count:
             return self._unchanged(batch, header)
-        return self._rewritten(section, header, kept, self._horizon_ms if sets_horizon else horizon_ms)
-
-    def _filter_by_verdicts(
-        self, batch: bytes, header: BatchHeader, verdicts: bytearray
-    ) -> WrittenBatch | None:
-        """Filter a data batch by the keep-or-remove marks from the first pass, without key lookups."""
-        count = header.records_count
-        keyless = verdicts.count(Verdicts.KEYLESS)
-        self._statistics.invalid_records += keyless
-        removed = verdicts.count(Verdicts.GOES) + keyless
-        has_tombstone = Verdicts.TOMBSTONE in verdicts
-        sets_horizon = has_tombstone and self._sets_horizon(None)
-        if removed == 0 and not sets_horizon:
-            return self._unchanged(batch, header)
-        if removed == count:
+        self._statistics.invalid_records += verdicts.count(Verdicts.KEYLESS)
+        tombstones = verdicts.count(Verdicts.TOMBSTONE)
+        if with_value + tombstones == 0:
             return self._without_records(batch, header)
-        section = records_of(batch, header)
-        kept = Kept()
-        kept.has_tombstone = has_tombstone
-        for places in iter_record_places(section, count, is_dense=True, wants_keys=False):
-            kept.add_by_verdicts(places, verdicts)
-        return self._rewritten(section, header, kept, self._horizon_ms if sets_horizon else None)
-
-    def _choose(self, places: RecordPlaces, base_offset: int, kept: Kept, *, tombstones_stay: bool) -> None:
-        deltas, keys, valueless = places.offset_deltas, places.keys, places.valueless
-        latest_delta = self._map.latest_offset - base_offset
-        if deltas[0] > latest_delta:
-            kept.add_all(places)
-            return
-        found = self._map.offsets_of(keys)
-        stays = [delta + base_offset >= offset for delta, offset in zip(deltas, found, strict=True)]
-        if None in keys:
-            for number, key in enumerate(keys):
-                if key is None:
-                    stays[number] = False
-                    self._statistics.invalid_records += deltas[number] <= latest_delta
-        if valueless and not tombstones_stay:
-            for number in valueless:
-                stays[number] = False
-        if deltas[-1] > latest_delta:  # records beyond the map are kept
-            stays = [stay or delta > latest_delta for stay, delta in zip(stays, deltas, strict=True)]
-        if False not in stays:
-            kept.add_all(places)
-        elif True in stays:
-            kept.add_chosen(places, stays)
+        if tombstones and self._sets_horizon(horizon_ms):
+            horizon_ms = self._horizon_ms
+        elif with_value + tombstones == count:
+            return self._unchanged(batch, header)
+        return self._rewritten(section or records_of(batch, header), header, verdicts, horizon_ms)
 
     # Outcomes ----------------------------------------------------------------------------------
 
@@ -214,11 +171,13 @@ class BatchFilter:
         return WrittenBatch(batch, header.last_offset, header.max_timestamp)
 
     def _rewritten(
-        self, section: bytes, header: BatchHeader, kept: Kept, horizon_ms: int | None
+        self, section: bytes, header: BatchHeader, verdicts: bytearray, horizon_ms: int | None
     ) -> WrittenBatch:
         self._statistics.batches_rewritten += 1
-        self._statistics.records_written += kept.count
-        content, max_timestamp = rewritten_batch(section, header, kept, horizon_ms)
+        self._statistics.records_written += verdicts.count(Verdicts.STAYS) + verdicts.count(
+            Verdicts.TOMBSTONE
+        )
+        content, max_timestamp = batch_by_verdicts(section, header, verdicts, horizon_ms)
         return WrittenBatch(content, header.last_offset, max_timestamp)
 
 
@@ -229,7 +188,7 @@ def records_of(batch: bytes, header: BatchHeader, record_bytes_max: int = RECORD
         DecodeError: the compressed stream is malformed or too large.
     """
     section = batch[HEADER_BYTES:]
-    if header.attributes & CODEC_MASK == Codec.NONE or not header.records_count:
+    if not header.attributes & CODEC_MASK or not header.records_count:
         return section
     section = bytes(decompress(header.codec, section))
     check_record_sizes(section, record_bytes_max)
@@ -240,5 +199,7 @@ def control_type_of(batch: bytes, header: BatchHeader) -> ControlType | None:
     """Return a control batch's type, or None if it was emptied. Raise DecodeError if it is malformed."""
     if not header.records_count:
         return None
-    places = next(iter_record_places(records_of(batch, header), header.records_count, is_dense=False))
-    return parse_control_type(places.keys[0])
+    section = records_of(batch, header)
+    check_count(section, header.records_count)
+    _, _, _, key_start, key_size, _ = parse_record(section, 0, len(section))
+    return parse_control_type(section[key_start : key_start + key_size] if key_size >= 0 else None)

@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import DecodeError
-from barnabas.protocol.record_batch import BatchHeader
-from barnabas.protocol.record_places import iter_record_places
+from barnabas.protocol.record_batch import CONTROL_BIT, TRANSACTIONAL_BIT
 from barnabas.storage.compaction.batch_filter import BatchFilter, control_type_of, records_of
 from barnabas.storage.compaction.cleaned_segment import (
     CleanedSegment,
@@ -224,31 +223,37 @@ class InProcessCleaning:
         self, segment: SegmentToClean, offset_map: OffsetMap, transactions: CleanedTransactions
     ) -> bool:
         """Add a segment's keys to the offset map; False if it filled up."""
-        first_dirty = self._task.first_dirty_offset
+        first_dirty, record_bytes_max = (
+            self._task.first_dirty_offset,
+            self._task.max_decompressed_message_bytes,
+        )
         statistics = self._statistics
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
         try:
             for piece in self._pieces(file, segment):
                 for batch, header in piece:
                     statistics.map_bytes_read += len(batch)
-                    if header.last_offset < first_dirty:
+                    last_offset = header.base_offset + header.last_offset_delta
+                    if last_offset < first_dirty:
                         continue
-                    if header.is_control:
+                    if header.attributes & CONTROL_BIT:
                         transactions.on_marker(
-                            header.last_offset, header.producer_id, control_type_of(batch, header)
+                            last_offset, header.producer_id, control_type_of(batch, header)
                         )
                         statistics.map_records_read += 1
-                    elif transactions.on_data_batch(
-                        header.last_offset, header.producer_id, is_transactional=header.is_transactional
+                    elif header.attributes & TRANSACTIONAL_BIT and transactions.on_data_batch(
+                        last_offset, header.producer_id, is_transactional=True
                     ):
                         statistics.map_records_read += header.records_count
                     else:
-                        section = records_of(batch, header, self._task.max_decompressed_message_bytes)
-                        records_read = _map_batch(section, header, offset_map, first_dirty)
+                        records_read = offset_map.put_batch(
+                            records_of(batch, header, record_bytes_max), header
+                        )
                         statistics.map_records_read += records_read
                         if records_read < header.records_count:
                             return False
-                    offset_map.note_read_to(header.last_offset)
+                    if last_offset > offset_map.latest_offset:
+                        offset_map.note_read_to(last_offset)
         finally:
             file.close()
         return True
@@ -306,28 +311,3 @@ def _dirty_segments(task: CleaningTask) -> list[SegmentToClean]:
     while first + 1 < len(segments) and segments[first + 1].base_offset <= task.first_dirty_offset:
         first += 1
     return list(segments[first:])
-
-
-def _map_batch(section: bytes, header: BatchHeader, offset_map: OffsetMap, first_dirty: int) -> int:
-    """Add a batch's keys to the offset map; return how many records were read (fewer if it filled up)."""
-    base_offset, count = header.base_offset, header.records_count
-    is_dense = count == header.last_offset_delta + 1
-    for places in iter_record_places(
-        section, count, is_dense=is_dense, offset_delta_max=header.last_offset_delta
-    ):
-        offsets: Sequence[int]
-        if is_dense:
-            first = base_offset + places.first_index
-            offsets = range(first, first + len(places.keys))
-        else:
-            offsets = [base_offset + delta for delta in places.offset_deltas]
-        keys, valueless = places.keys, places.valueless
-        clean = 0
-        if base_offset < first_dirty:
-            clean = sum(offset < first_dirty for offset in offsets)
-            keys, offsets = keys[clean:], offsets[clean:]
-            valueless = [number - clean for number in valueless if number >= clean]
-        taken = offset_map.put_all(keys, offsets, valueless)
-        if taken < len(keys):
-            return places.first_index + clean + taken
-    return count

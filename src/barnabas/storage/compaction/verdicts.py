@@ -5,8 +5,6 @@ batch without decoding it, and needs no key lookups for the rest. Offsets that a
 size limit are looked up in the map.
 """
 
-from collections.abc import Iterable, Sequence
-
 VERDICTS_BYTES_MAX = 32 * 1024 * 1024
 """The most offsets that get a verdict."""
 
@@ -34,26 +32,6 @@ class Verdicts:
     def __init__(self, first_offset: int, count: int) -> None:
         self.first_offset = first_offset
         self.of_offsets = bytearray(b"\4") * max(min(count, VERDICTS_BYTES_MAX), 0)
-
-    def mark_seen(self, offsets: Sequence[int]) -> None:
-        """Mark consecutive records as superseded; the offset map later marks each key's latest as kept."""
-        start = offsets[0] - self.first_offset
-        count = min(len(offsets), len(self.of_offsets) - start)
-        if count > 0:
-            self.of_offsets[start : start + count] = b"\1" * count
-
-    def mark_tombstones(self, offsets: Iterable[int]) -> None:
-        """Mark as tombstones those of these records that are the latest for their keys."""
-        verdicts, first = self.of_offsets, self.first_offset
-        for offset in offsets:
-            if offset - first < len(verdicts) and verdicts[offset - first] == Verdicts.STAYS:
-                verdicts[offset - first] = Verdicts.TOMBSTONE
-
-    def mark_keyless(self, offsets: Iterable[int]) -> None:
-        verdicts, first = self.of_offsets, self.first_offset
-        for offset in offsets:
-            if offset - first < len(verdicts):
-                verdicts[offset - first] = Verdicts.KEYLESS
 
     def of_batch(self, base_offset: int, count: int) -> bytearray | None:
         """Return the keep-or-remove marks of `count` consecutive records, or None if any is unknown."""

@@ -1,12 +1,11 @@
 """The cleaner's offset map: its contents, capacity and memory use."""
 
-from collections.abc import Sequence
 from random import Random
 
 import pytest
 
-from barnabas.storage.compaction import offset_map as module
 from barnabas.storage.compaction.offset_map import ENTRY_BYTES, NO_OFFSET, OffsetMap
+from barnabas.storage.compaction.record_work import find_slot
 from barnabas.storage.compaction.verdicts import Verdicts
 
 
@@ -65,19 +64,21 @@ def test_memory_is_bounded_by_the_setting_and_by_the_expected_key_count() -> Non
     assert OffsetMap(1 << 30, 0.9, Verdicts(0, 0), 1000).memory_bytes < ENTRY_BYTES * 1200
 
 
-def test_a_hash_match_that_spans_two_table_entries_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
-    hashes = {b"a": b"1" * 16, b"b": b"1" * 8 + b"2" * 8, b"across": b"1" * 24, b"c": b"2" * 16}
+def slot(digest: bytes, end_offset: int) -> bytes:
+    return digest + end_offset.to_bytes(8)
 
-    def digest(key: bytes, seed: int) -> bytes:
-        return hashes[key][:16]
 
-    monkeypatch.setattr(module, "xxh3_128_digest", digest)
-    found = OffsetMap(ENTRY_BYTES * 15, 1.0, Verdicts(0, 15), 15)
-    assert found.put_all([b"a", b"b", b"c"], [1, 2, 3]) == 3
-    assert found.entries == 3
-    straddling: Sequence[bytes] = [b"1" * 8 + b"1" * 8, b"1" * 4 + b"2" * 12, b"2" * 16]
-    monkeypatch.setattr(module, "xxh3_128_digest", lambda key, seed: key)
-    assert found.offsets_of(straddling) == [1, NO_OFFSET, 3]
-    # The three hashes are adjacent in the table; this one begins in the middle of the second.
-    assert found.put_all([b"1" * 4 + b"2" * 12], [7]) == 1
-    assert found.offsets_of([b"1" * 4 + b"2" * 12, *straddling]) == [7, 1, 7, 3]
+def test_a_hash_match_that_spans_two_table_entries_is_ignored() -> None:
+    first, second = bytes(8) + b"1" * 8, b"2" * 16
+    table = bytearray(slot(first, 256) + slot(second, 3) + bytes(2 * ENTRY_BYTES))
+    straddling = bytes(table[16:32])
+    assert int.from_bytes(straddling[:8]) % 4 == 0, "its search begins at the first slot"
+    assert find_slot(table, first) == (0, 256)
+    assert find_slot(table, straddling) == (2 * ENTRY_BYTES, 0)
+
+
+def test_a_search_goes_on_from_the_end_of_the_table_at_its_start() -> None:
+    first, second, third = ((2).to_bytes(8) + letter * 8 for letter in (b"a", b"b", b"c"))
+    table = bytearray(slot(second, 7) + bytes(ENTRY_BYTES) + slot(first, 256))
+    found = [find_slot(table, digest) for digest in (first, second, third)]
+    assert found == [(2 * ENTRY_BYTES, 256), (0, 7), (ENTRY_BYTES, 0)]

@@ -1,8 +1,7 @@
-"""Locates the records of a batch and extracts their keys, for compaction.
+"""Locates the records of a batch and extracts their keys. Only the alias table leads here.
 
-Compaction needs each record's key, offset and position, and whether it has a value; values and headers are
-only copied. Records are described in bounded chunks, so that a batch of millions of tiny records does not
-become millions of objects.
+Records are described in bounded chunks, so that a batch of millions of tiny records does not become millions
+of objects.
 """
 
 from collections.abc import Iterator, Sequence
@@ -10,7 +9,6 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from barnabas.base.errors import DecodeError
-from barnabas.native import accelerated
 from barnabas.protocol.record_walk import malformed_record, parse_record
 from barnabas.protocol.records import RECORD_BYTES_MIN
 
@@ -59,7 +57,7 @@ def iter_record_places(
     last_delta = -1
     while index < records_count:
         count = min(records_count - index, PORTION_RECORDS_MAX)
-        starts, deltas, keys, valueless = _locate_records(section, position, count, wants_keys)
+        starts, deltas, keys, valueless = locate_records_in_python(section, position, count, wants_keys)
         places = RecordPlaces(
             index, starts, range(index, index + count) if is_dense else deltas, keys, valueless
         )
@@ -81,7 +79,7 @@ def _ascends(deltas: Sequence[int]) -> bool:
 def locate_records_in_python(
     section: bytes, position: int, count: int, wants_keys: bool, /
 ) -> tuple[list[int], list[int], list[bytes | None], list[int]]:
-    """Return RecordPlaces' four lists for `count` records; the Python version of `native/records.c`."""
+    """Return RecordPlaces' four lists for `count` records."""
     starts, deltas, keys, valueless = [position], [], [], []
     for index in range(count):
         try:
@@ -94,6 +92,3 @@ def locate_records_in_python(
         if value_size < 0:
             valueless.append(index)
     return starts, deltas, keys, valueless
-
-
-_locate_records = accelerated("locate_records", locate_records_in_python)
