@@ -235,6 +235,21 @@ def test_nothing_can_accept_an_exploration_that_judged_nothing(is_strict):
     assert "\ngap: Barnabas could not check" in summary.failure(str)
 
 
+def test_an_accepted_finding_of_the_run_without_a_fault_is_no_judged_run():
+    read = "declared, started, seed a1 b2, joined, read 0 2"
+
+    def run_of(fault):
+        if fault and fault.is_injected:
+            return f"{read}, fault @, still_working"
+        return f"{read}, commit 2, store a1 b2, test_ended, settled"
+
+    options = {"kinds": ["hold_output", "take_partitions"], "is_strict": True}
+    accepted = ["early_commit,topic=invoices"]
+    gaps = [str(gap.name) for gap in explored(run_of, accepted=accepted, **options)[0].gate.gaps]
+    summary, _ = explored(run_of, accepted=accepted + gaps, **options)
+    assert (bool(gaps), summary.why_it_fails) == (True, "it judged no run")
+
+
 @pytest.mark.parametrize(("failures", "why"), [(2, "it has 1 finding(s)"), (3, "it had to stop")])
 def test_a_baseline_without_an_outcome_is_tried_three_times(failures, why):
     unread = History([*history(BASE).recorded, Event(kind="unobserved", target="db", error="too slow")])

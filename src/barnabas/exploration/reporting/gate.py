@@ -65,6 +65,12 @@ class Gate:
         self.gaps = self._gaps(plan) if findings.is_repeatable else []
         self.used = {text for text, _ in self.covered}
 
+    @property
+    def _has_judged_run(self) -> bool:
+        """A finding in the run without a fault does not count, nor does a fault that was left out for it."""
+        findings = self._findings
+        return any(fault.is_injected and fault not in findings.repeats for fault in findings.judged)
+
     def _differences(self) -> list[Item]:
         items: dict[tuple[Name, bool], Item] = {}
         for fault, difference in self._findings.differences:
@@ -104,7 +110,7 @@ class Gate:
             covering = [text for text in self._accepted if covers_gap(text, name)]
             self.covered += ((text, name) for text in covering)
             faults = [fault for fault in unjudged if name in (gap_name(fault), run_name(fault))]
-            is_acceptable = bool(findings.judged)
+            is_acceptable = self._has_judged_run
             is_accepted = is_acceptable and bool(covering)
             gaps.append(Item(name, reason, is_accepted, faults, is_acceptable=is_acceptable))
         return gaps
@@ -119,7 +125,7 @@ class Gate:
             return "it had to stop"
         if findings.broken:
             return f"it has {len(findings.by_cause())} finding(s)"
-        if gaps and not findings.judged:
+        if gaps and not self._has_judged_run:
             return "it judged no run"
         if is_strict and (differences or gaps):
             return f"{differences} difference(s) and {gaps} gap(s) are not accepted"
