@@ -1,13 +1,16 @@
 """Each result says what the service did, what was expected and what to do next, and guesses no fix."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
+from barnabas.exploration.judging.roles import roles_of
+from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.plan import KINDS
 from barnabas.exploration.reporting.advice import assumption, fix
 from barnabas.exploration.reporting.fault_texts import text_of
-from tests.support.histories import ending, verdicts
+from tests.support.histories import ending, history, verdicts
 from tests.unit.exploration.constructed import BASE, START, A, B, correct_run, explored, with_work
 
 READ = "declared, started, seed a1 b2, joined, read 0 2"
@@ -75,7 +78,7 @@ def test_requests_are_not_called_rows_and_the_added_records_are_explained():
         return run.replace("traced 2 3 4 5 6 7 8 9", "traced 8 9").replace(">rows", ">charges")
 
     _, text = explored(run_of, ["backlog"], is_strict=True)
-    assert "charges has only 2 of the ids, although 2 records were added" in text
+    assert "charges lacks some of the added records, and has the ids of only 2" in text
     assert "Its records are copies of the test's first record, each with its own id." in text
 
 
@@ -101,9 +104,50 @@ def test_records_that_the_service_writes_to_its_input_are_neither_probes_nor_cop
             "not judged: no record was delivered",
         ),
         (f"read 1 2, {B}, commit 2", "not judged: no record was delivered"),
+        (
+            f"exited, started, joined, read 0 1 >other @, commit 1, read 1 2, {B}, commit 2",
+            "not judged: no record was delivered",
+        ),
     ],
-    ids=["stores its offset", "committed after all", "never joined again"],
+    ids=["stores its offset", "committed after all", "never joined again", "another topic was read"],
 )
 def test_a_service_that_goes_on_after_uncommitted_records_needs_no_redelivery(steps, expected):
     run = f"{START.replace('read 0 2', 'read 0 1')}, {A}, fault, {steps}, settled"
     assert ending("crash:1,topic=orders,group=billing", run, BASE).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("lookup", "expected"),
+    [("", "safe: nothing is lost"), ("request api=ListOffsets, ", "not judged: no record was delivered")],
+    ids=["its own offset", "auto.offset.reset=latest"],
+)
+def test_a_service_that_restarts_at_the_end_of_the_log_has_not_shown_that_it_stores_offsets(lookup, expected):
+    first = f"{START.replace('a1 b2', 'a1').replace('read 0 2', 'read 0 1')}, {A}"
+    second = f"seed b2, read 1 2, {B}, commit 2, settled"
+    run = f"{first}, fault, exited, started, joined, {lookup}sought 1, {second}"
+    found = ending("crash:1,topic=orders,group=billing", run, f"{first}, commit 1, {second}")
+    assert found.startswith(expected)
+
+
+def test_a_run_that_ends_before_the_restarted_service_fetches_is_not_safe():
+    base = f"{START}, {A}, {B}, settled"
+    run = base.replace("settled", "fault, exited, started, joined, settled")
+    assert ending("crash:1,topic=orders,group=billing", run, base).startswith("not judged: no record was")
+
+
+@pytest.mark.parametrize(("commit", "inputs"), [("commit 2, ", ["orders"]), ("", [])])
+def test_a_topic_that_the_service_commits_is_input_although_it_appends_to_it(commit, inputs):
+    events = history(f"{READ}, store a1, store b2, {commit}store -n >orders").recorded
+    marked = ("assigned", "delivered", "stored")
+    declared = History([replace(event, is_service=event.kind in marked) for event in events])
+    assert list(roles_of(declared).inputs) == inputs
+
+
+@pytest.mark.parametrize(
+    ("lookup", "expected"),
+    [("", "safe: nothing is lost"), ("request api=ListOffsets, ", "not judged: no record was delivered")],
+    ids=["its own offset", "auto.offset.reset=latest"],
+)
+def test_a_service_that_loses_its_partitions_may_keep_its_position_unless_it_looks_one_up(lookup, expected):
+    run = f"{START}, {A}, {B}, fault, joined, {lookup}settled"
+    assert ending("take_partitions,group=billing", run, BASE).startswith(expected)

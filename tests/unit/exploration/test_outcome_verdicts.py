@@ -152,8 +152,8 @@ def test_a_service_can_be_stuck_after_a_crash(run, expected):
         ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 6 >errors", "differs: rows: 1 of the 3"),
         ("read 5 8, commit 8, traced 2 3 4 5 >rows", "differs: rows: 2 of the 3 added records are missing"),
         ("read 5 8, commit 8, traced 7 >latest", "safe: the service goes on; only progress"),
-        ("read 5 8, commit 8, traced 4 4 4 7 7 7 >rows", "differs: rows has only 2 of the ids"),
-        ("read 5 8, commit 8, traced 2 3 4 5 6 7 >inbox, traced 4 7 >rows", "differs: rows has only 2"),
+        ("read 5 8, commit 8, traced 4 4 4 7 7 7 >rows", "differs: rows lacks some of the added"),
+        ("read 5 8, commit 8, traced 2 3 4 5 6 7 >inbox, traced 4 7 >rows", "differs: rows lacks some"),
         ("read 5 8, commit 8, traced 2 3 4 5 5 6 7 >rows", "multiplied"),
         ("read 5 8, commit 8, traced 2 2 3 3 4 4 5 5 6 6 7 7 >rows", "safe: nothing is lost, each effect"),
         ("sought 6, read 6 8, commit 8", "skipped"),
@@ -168,7 +168,7 @@ def test_rows_that_a_restart_erases_are_not_safe():
     probes = "seed c1 d1 e1, read 2 5, commit 5, traced 2 3 4 >rows"
     steps = f"{SINK}, {probes}, exited, fault @, backlog 1, seed f1, read 5 6, commit 6, traced 5 >rows"
     assert ending("restart_waiting,topic=orders", steps, SINK).startswith(
-        "differs: rows has only 1 of the ids"
+        "differs: rows lacks some of the added records, and has the ids of only 1"
     )
 
 

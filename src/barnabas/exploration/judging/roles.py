@@ -165,7 +165,10 @@ class _Known:
 
 
 def _is_only_appended_to(history: History, topic: str) -> bool:
-    """Whether a declared service writes to a topic, and is sent none of the records that it wrote."""
+    """Whether a declared service writes to a topic, but neither commits it nor reads what it wrote."""
+    groups = {member.group for member in history.on_topic(topic, "assigned") if member.is_service}
+    if any(commit.group in groups for commit in history.on_topic(topic, "committed")):
+        return False
     own = [batch for batch in history.on_topic(topic, "stored") if batch.is_service]
     reads = [sent for sent in history.on_topic(topic, "delivered") if sent.is_service]
     first = {batch.place: batch.offset for batch in reversed(own)}

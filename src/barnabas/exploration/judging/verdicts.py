@@ -184,13 +184,21 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
 
 
 def _resumes_at_own_offset(run: Ledger) -> bool:
-    """Whether the service joined again, and did not go back to records that it had not committed."""
-    joins = [join for join in run.after_hit("joined") if join.group in run.roles.groups]
+    """Whether the service joined again, and chose to go on beyond a record that it had not committed."""
+    joins = [join.number for join in run.after_hit("joined") if join.group in run.roles.groups]
     if not (joins and run.service.is_settled):
         return False
-    done = [row for row in run.inputs if row.deliveries and row.deliveries[0].number < joins[0].number]
-    later = [sent.number for sent in run.after_hit("delivered") if sent.number > joins[0].number]
-    return any(not row.commit or (later and row.commit.number > later[0]) for row in done)
+    fetches = [fetch for fetch in run.after_hit("sought", "delivered") if fetch.number > joins[0]]
+    has_lookup = any(one.api == "ListOffsets" and one.number > joins[0] for one in run.after_hit("request"))
+    for row in (row for row in run.inputs if row.deliveries and row.deliveries[0].number < joins[0]):
+        fetch = next((one for one in fetches if one.place == row.record.event.place), None)
+        if not fetch:  # an idle fetch leaves no event, unless it is the first of a new process
+            if not (row.commit or run.service.exits or has_lookup):
+                return True
+        elif fetch.offset > row.record.offset and not (row.commit and row.commit.number < fetch.number):
+            # With auto.offset.reset=latest, it would go back if it had a committed offset.
+            return not (run.history.began_at_end(row.record) if fetch.kind == "sought" else has_lookup)
+    return False
 
 
 def _why_replay_shows_nothing(run: Ledger) -> str:

@@ -260,6 +260,22 @@ class History:
         """The groups that committed offsets of a topic that they were sent."""
         return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.groups_by_topic))
 
+    def began_at_end(self, skipped: Record) -> bool:
+        """Whether a consumer without a committed offset looked one up, and then fetched from the end."""
+        end, looked_up = 0, set[int]()
+        for event in self.events:
+            if event.kind == "request" and event.api == "ListOffsets":
+                looked_up.add(end)
+            elif event.place != skipped.event.place:
+                continue
+            elif event.kind in ("seeded", "stored"):
+                end = max(end, event.offset) + event.count
+            elif event.kind == "committed":
+                return False
+            elif event.kind == "sought" and event.offset > skipped.offset:
+                return event.offset in looked_up
+        return False
+
     def joins_first(self, topic: str) -> bool:
         """Whether a group had a topic before its first record, so that it may start at the end unnoticed."""
         kinds = [one.kind for one in self.of("assigned", "seeded", "stored") if one.topic == topic]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from barnabas.exploration.judging.properties.result import Basis, Verdict
-from barnabas.exploration.observing.history import History, Record
+from barnabas.exploration.observing.history import History
 
 _SAME_RESULT: Final = "Work that is repeated after a failure leaves the same result as work done once."
 _GOES_ON: Final = "The service goes on with its input once the fault is over, or exits to be restarted."
@@ -151,23 +151,6 @@ _WRITE_ONCE: Final = (
 )
 
 
-def _began_at_end(history: History, skipped: Record) -> bool:
-    """Whether a consumer without a committed offset looked one up, and then fetched from the end."""
-    end, looked_up = 0, set[int]()
-    for event in history.events:
-        if event.kind == "request" and event.api == "ListOffsets":
-            looked_up.add(end)
-        elif event.place != skipped.event.place:
-            continue
-        elif event.kind in ("seeded", "stored"):
-            end = max(end, event.offset) + event.count
-        elif event.kind == "committed":
-            return False
-        elif event.kind == "sought" and event.offset > skipped.offset:
-            return event.offset in looked_up
-    return False
-
-
 def _has_store(history: History) -> bool:
     """Whether the service has somewhere to keep a record for later, as an outbox does."""
     has_rows = any(source != "requests" for source in history.readings.sources.values())
@@ -197,7 +180,7 @@ def _proven_fix(verdict: Verdict, history: History) -> str:
     if cause == "lost" and not _has_store(history):
         steps = [event.kind for event in verdict.events if event.kind in ("refused", "committed")]
         return _CHECK_SENDS if steps == ["refused", "committed"] else ""
-    if cause == "skipped" and verdict.record and _began_at_end(history, verdict.record):
+    if cause == "skipped" and verdict.record and history.began_at_end(verdict.record):
         return _START_AT_BEGINNING
     if cause == "duplicates":
         return _of_duplicates(verdict, history)

@@ -256,7 +256,7 @@ class Summary:
             endings = " or ".join(sorted({ending for exits in findings.exits.values() for ending in exits}))
             lines.append(f"the service exited by itself, with {endings}, at: {options(list(findings.exits))}")
         if findings.repeats:
-            lines.append(f"left out, because their cause is established: {_some(findings.repeats)}")
+            lines.append(f"not run, because what they look for was already found: {_some(findings.repeats)}")
         lines += (f"accepting {text} matched no finding" for text in self.unneeded(accepted))
         lines += self._wide_acceptances()
         lines += (f"not explored: {text}" for text in self._unexplored())

@@ -103,7 +103,7 @@ def _without_some_probes(run: Ledger) -> Iterator[Difference]:
         trace = final.get((earlier.topic, earlier.target, earlier.table))
         if not (trace and all(counts[trace])):
             name, present = earlier.table or run.name(earlier.topic), len(set(trace.offsets if trace else ()))
-            text = f"{name} has only {present} of the ids, although {len(_copies(run))} records were added"
+            text = f"{name} lacks some of the added records, and has the ids of only {present}"
             yield Difference(How.MISSING, text, earlier.target or earlier.topic, earlier.table)
 
 
@@ -129,7 +129,9 @@ def loss(run: Ledger, backlog: Event) -> Observation:
 
 def _while_working(run: Ledger, showing: list[Event], copies: list[Row]) -> Holds | Unknown:
     if any(_overtaken(run, trace, copies) for trace in showing):
-        return Unknown("the run ended while the service was working on added records that it had left behind")
+        return Unknown(
+            "the service was still working, and had finished later added records before earlier ones"
+        )
     present = set.intersection(*(set(trace.offsets) for trace in showing)) if showing else set()
     done = len(list(takewhile(lambda row: row.record.offset in present, copies)))
     if not done:
