@@ -45,6 +45,11 @@ def records(count: int, seed: int = 0) -> Iterator[tuple[bytes, bytes, bytes]]:
         yield b"user-%d" % rng.randrange(10**6), value.encode(), rng.randbytes(8).hex().encode()
 
 
+def an_hour_ago_ms() -> int:
+    """Return a timestamp that retention keeps, and that leaves room for later ones."""
+    return time.time_ns() // 1_000_000 - 3_600_000
+
+
 def batch(count: int, seed: int = 0, **options: Any) -> bytes:
     """Return a record batch; the options are those of BatchBuilder."""
     builder = BatchBuilder(**options)

@@ -29,7 +29,7 @@ class Workload:
         warm_up_s: Apache Kafka's warm-up budget for all cases together.
         idle_runs: over how many runs its JIT compiler must be idle.
         starts_brokers: its cases get new brokers that are not running, and no warm-up.
-        rounds: replaces `--rounds`.
+        rounds: a limit on `--rounds`, for a workload whose rounds are long.
         settings: for both brokers, with `starts_brokers`.
     """
 
@@ -73,7 +73,7 @@ class Comparison:
 
     def run(self, name: str, workload: Workload, brokers: list[Broker]) -> None:
         warm_up_s = workload.warm_up_s * self.warm_up_factor
-        case_s = (2 * (workload.rounds or self.rounds) + 1) * self.seconds * RUN_OVERHEAD
+        case_s = (2 * self._rounds_of(workload) + 1) * self.seconds * RUN_OVERHEAD
         self._ends_at = max(self._ends_at, time.monotonic() - warm_up_s / 2)
         self._ends_at += warm_up_s + len(workload.cases) * case_s
         for index, case in enumerate(workload.cases):
@@ -85,10 +85,13 @@ class Comparison:
             with contextlib.ExitStack() as stack:
                 for run in runs:
                     stack.enter_context(contextlib.closing(run))
-                for _ in range((workload.rounds or self.rounds) + 2):
+                for _ in range(self._rounds_of(workload) + 2):
                     for run in runs:
                         next(run, None)
                     runs.reverse()
+
+    def _rounds_of(self, workload: Workload) -> int:
+        return min(self.rounds, workload.rounds or self.rounds)
 
     def _steps(
         self, name: str, workload: Workload, case: str, broker: Broker, limit_s: float
@@ -108,7 +111,7 @@ class Comparison:
                 elif broker.name == PEER and not workload.starts_brokers:
                     self.results.add(**where, flat=False)
                 yield
-                for _ in range(workload.rounds or self.rounds):
+                for _ in range(self._rounds_of(workload)):
                     began = time.monotonic()
                     figures = measure(self.seconds)
                     self.results.add(**where, figures=figures, took_s=time.monotonic() - began)

@@ -6,6 +6,7 @@ import platform
 import re
 import subprocess
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -60,17 +61,37 @@ def children(pid: int) -> list[int]:
 
 def cpu_s(pid: int) -> float:
     """Return the CPU time of a process, and of its running and finished children."""
-    total = time.clock_gettime(~pid << 3 | 2)  # the clock id of clock_getcpuclockid(3)
-    reaped = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-    for child in children(pid):
-        with contextlib.suppress(OSError):
-            total += cpu_s(child)
-    return total + sum(map(int, reaped)) / os.sysconf("SC_CLK_TCK")
+    while True:
+        total = time.clock_gettime(~pid << 3 | 2)  # the clock id of clock_getcpuclockid(3)
+        reaped_s = _reaped_cpu_s(pid)
+        for child in children(pid):
+            with contextlib.suppress(OSError):
+                total += cpu_s(child)
+        if _reaped_cpu_s(pid) == reaped_s:  # or a child ended meanwhile, and may be in neither sum
+            return total + reaped_s
+
+
+def _reaped_cpu_s(pid: int) -> float:
+    ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
 def work_cpu_s(pid: int) -> float:
     """Return `cpu_s` without a JVM's compiler threads, which a long-running broker no longer needs."""
     return cpu_s(pid) - jit_cpu_s(pid)
+
+
+def disk_read_bytes(pid: int) -> int:
+    """Return how much a process has read from the disk, as opposed to the page cache."""
+    counters = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
+    return int(counters["read_bytes"])
+
+
+def evict(paths: Iterable[Path]) -> None:
+    """Drop the files' clean pages from the page cache."""
+    for path in paths:
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def resident_mb(pid: int) -> float:

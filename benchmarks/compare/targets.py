@@ -3,7 +3,16 @@
 from dataclasses import dataclass
 
 from benchmarks.compare.results import OURS, Results
-from benchmarks.compare.workloads import coordinators, lifecycle, raw, share, streams, synced
+from benchmarks.compare.workloads import (
+    compaction,
+    coordinators,
+    lifecycle,
+    lookups,
+    raw,
+    share,
+    streams,
+    synced,
+)
 from benchmarks.tables import verdict
 from benchmarks.traffic import HEADLINE
 
@@ -64,6 +73,14 @@ TARGETS = {
         ("share-delay", case, metric): Target(1.0)
         for case in share.WORKERS
         for metric in share.LATENCY.metrics
+    },
+    **{
+        ("lookups", case, "unit_cpu_ms"): Target(bound)
+        for case, bound in zip(lookups.SHAPES, (1.0, 1.5, 1.0, 3.0, 3.0), strict=True)
+    },
+    **{
+        ("compaction", case, "unit_cpu_ms"): Target(bound)
+        for case, bound in zip(compaction.WORKLOAD.cases, (1.2, 1.5, 4.0), strict=True)
     },
     ("lifecycle", lifecycle.CASE, "idle_mb"): Target(35, unit=" MB"),
     ("lifecycle", lifecycle.CASE, "startup_s"): Target(0.1),

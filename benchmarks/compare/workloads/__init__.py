@@ -3,8 +3,10 @@
 from benchmarks.compare.workloads import (
     clients,
     cold_reads,
+    compaction,
     coordinators,
     lifecycle,
+    lookups,
     raw,
     share,
     streams,
@@ -33,6 +35,9 @@ WORKLOADS = {
     "cold-reads": cold_reads.WORKLOAD,
     "coordinators": coordinators.WORKLOAD,
     "streams": streams.WORKLOAD,
+    "compaction": compaction.WORKLOAD,
+    # Last on the shared brokers, so that its thousands of partitions affect no other workload.
+    "lookups": lookups.WORKLOAD,
     "sustained": sustained.WORKLOAD,
     "lifecycle": lifecycle.WORKLOAD,
 }

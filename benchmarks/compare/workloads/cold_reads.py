@@ -1,6 +1,5 @@
 """The latency of small fetches while another consumer reads from disk (KAFKA-7504)."""
 
-import os
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -8,6 +7,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from barnabas.protocol.record_batch import iter_batches
+from benchmarks.compare import host
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.generators import load
@@ -20,9 +20,7 @@ BACKLOG = Fetch(1, records=500, batches=2_500)
 
 
 def evict(broker: Broker, topic: Topic) -> None:
-    for path in broker.data_dir.glob(f"{topic.name}-0/*.log"):
-        with path.open("rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    host.evict(broker.data_dir.glob(f"{topic.name}-0/*.log"))
 
 
 @contextmanager
