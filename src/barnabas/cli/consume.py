@@ -1,10 +1,11 @@
 """`barnabas consume`: records of a topic to standard output."""
 
+import re
 import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
@@ -22,28 +23,40 @@ from barnabas.cli.options import (
     lines_output_option,
     partitions_option,
 )
+from barnabas.cli.output import print_notice, print_warning
 from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template, record_to_json
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
     MapEntries,
-    decoding_renderer,
+    PartDecoder,
     local_messages,
     proto_options,
     registry_options,
 )
+from barnabas.cli.search import Search, how_to_go_on, search_options
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
 from barnabas.client.membership import Membership
+from barnabas.client.selection import RecordFilter, Selection
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 
 _PLAIN_TEMPLATE = "{value}\\n"
 _FOLLOW_WAIT_MS = 500
 _SHARE_RECORDS_MAX = 500
 _WRITE_BYTES = 64 * 1024
+_KCAT_FIELDS = {
+    "%t": "{topic}",
+    "%p": "{partition}",
+    "%o": "{offset}",
+    "%T": "{timestamp_ms}",
+    "%k": "{key}",
+    "%s": "{value}",
+    "%h": "{headers}",
+}
 
 
 class StartOffset(ParamType):
@@ -129,7 +142,16 @@ class Start:
     metavar="TIME",
     help="Start at the first record at or after TIME, by default in UTC.",
 )
-@click.option("--max-messages", "-n", type=click.IntRange(1), metavar="N", help="Stop after N records.")
+@click.option(
+    "--before-time",
+    type=Moment(),
+    metavar="TIME",
+    help="Stop before the first record at or after TIME, or at the end. The default start is then earliest.",
+)
+@search_options
+@click.option(
+    "--max-messages", "-n", type=click.IntRange(1), metavar="N", help="Stop after N records, or N matches."
+)
 @click.option(
     "--follow/--exit-at-end",
     default=None,
@@ -198,6 +220,10 @@ def command(
     group: str | None = None,
     share_group: str | None = None,
     ack: str | None = None,
+    before_time: int | None = None,
+    key: bytes | None = None,
+    headers: tuple[tuple[str, bytes | None], ...] = (),
+    contains: bytes | None = None,
     **decoding: Any,
 ) -> None:
     """Read records from TOPIC and write them to standard output.
@@ -209,6 +235,7 @@ def command(
       barnabas consume orders --group billing --from-beginning
       barnabas consume orders -p 0 --offset -10 -f '{offset} {key} {value}\\n'
       barnabas consume orders --from-time 2026-01-01T00:00 -n 5 --output json
+      barnabas consume orders --from-time 10m --exit-at-end --header trace-id=4bf92f35
       barnabas consume jobs --share-group workers -n 10
       barnabas consume orders --from-beginning --schema-registry http://localhost:8081
       barnabas consume orders --from-beginning --proto protos/ --value-message shop.Order
@@ -217,7 +244,19 @@ def command(
         raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
-    render = _renderer(output, template, null, timeout, **decoding)
+    if before_time is not None and follow:
+        raise click.UsageError("--before-time ends the reading, so it excludes --follow")
+    wanted = RecordFilter(key=key, value_contains=contains, headers=headers)
+    if wanted.has_conditions and (group, share_group) != (None, None):
+        raise click.UsageError(
+            "--key, --header and --contains exclude --group and --share-group, because the group would "
+            "commit the records that do not match, and nobody would see them"
+        )
+    render = _template(output, template, null)
+    if decoder := _decoder(timeout, **decoding):
+        render = decoder.renderer(render)
+        wanted = replace(wanted, decode=decoder.decode, decoded_parts=decoder.parts)
+    render = render or record_to_json
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
@@ -229,8 +268,14 @@ def command(
         return
     if ack is not None:
         raise click.UsageError("--ack requires --share-group")
+    exits_at_end = follow is False or before_time is not None
+    search = Search(wanted, quiet=quiet) if wanted.has_conditions else None
     if offset is None and from_time is None:
-        offset = "earliest" if from_beginning else "latest"
+        offset = "earliest" if from_beginning or before_time is not None else "latest"
+        if offset == "latest" and group is None and (exits_at_end or search) and not quiet:
+            print_notice(
+                "starting at the end of the topic; add --from-beginning or --from-time 10m for older records"
+            )
     read_topic(
         partial(connect, bootstrap_server, timeout),
         topic,
@@ -241,10 +286,12 @@ def command(
         read_committed=isolation == "read_committed",
         records_max=max_messages,
         idle_s=idle_exit,
-        progress=Progress("consumed", quiet=quiet),
-        exits_at_end=follow is False,
+        progress=search.progress if search else Progress("consumed", quiet=quiet),
+        exits_at_end=exits_at_end,
         check_crc=check_crc,
         fetch_bytes=fetch_bytes,
+        before_time_ms=before_time,
+        search=search,
     )
 
 
@@ -263,10 +310,25 @@ def read_topic(
     exits_at_end: bool = False,
     check_crc: bool = True,
     fetch_bytes: int = DEFAULT_FETCH_BYTES,
+    before_time_ms: int | None = None,
+    search: Search | None = None,
 ) -> None:
-    """Write a topic's records to standard output, alone or as a member of `group`."""
-    read = partial(Consumer, check_crc=check_crc, max_wait_ms=_FOLLOW_WAIT_MS, fetch_bytes=fetch_bytes)
-    write = partial(_consume, render, records_max=records_max, idle_s=idle_s, progress=progress)
+    """Write a topic's records to standard output, alone or as a member of `group`.
+
+    Args:
+        before_time_ms: with `exits_at_end`, the end is the first record at or after this time.
+        search: only its matches are written and count for `records_max`.
+    """
+    read = partial(
+        Consumer,
+        check_crc=check_crc,
+        max_wait_ms=_FOLLOW_WAIT_MS,
+        fetch_bytes=fetch_bytes,
+        skips=search.skips if search else None,
+    )
+    write = partial(
+        _consume, render, records_max=records_max, idle_s=idle_s, progress=progress, search=search
+    )
     with new_client() as cluster, ExitStack() as cleanup:
         wanted = _wanted_partitions(topic, partitions, len(cluster.topic(topic).partitions))
         member = None if group is None else Membership(new_client(), group, topic)
@@ -276,22 +338,52 @@ def read_topic(
         while True:
             committed = dict.fromkeys(wanted) if member is None else member.join()
             positions = start.resume(cluster, topic, committed, read_committed=read_committed)
-            ends = None
-            if exits_at_end:
-                ends = admin.list_offsets(
-                    cluster, topic, [*positions], admin.LATEST, read_committed=read_committed
-                )
+            selection = Selection(partitions=[*positions], before_time_ms=before_time_ms)
+            ends = _ends(cluster, topic, selection, read_committed=read_committed) if exits_at_end else None
+            if search is not None:
+                search.ends = ends
             consumer = read(cluster, topic, positions, read_committed=read_committed)
             if write(consumer, member, ends=ends):
+                if search is not None and consumer.positions:
+                    cluster.close()  # fetches may be in flight
+                    ends = ends or _ends(cluster, topic, selection, read_committed=read_committed)
+                    progress.clear()
+                    _report_limit(consumer, ends, "-n" if progress.records == records_max else "--idle-exit")
                 return
             cluster.close()  # fetches for the old assignment may be in flight
             cluster.forget_topic(topic)
 
 
-def _renderer(
-    output: str,
-    template: str | None,
-    null: bytes,
+def _ends(cluster: Cluster, topic: str, selection: Selection, *, read_committed: bool) -> dict[int, int]:
+    if not selection.partitions:  # a member without an assignment
+        return {}
+    spans = selection.spans(cluster, topic, read_committed=read_committed)
+    return {partition: span.stop for partition, span in spans.items()}
+
+
+def _report_limit(consumer: Consumer, ends: dict[int, int], limit: str) -> None:
+    if unread := sorted(entry for entry in consumer.positions.items() if entry[1] < ends[entry[0]]):
+        print_notice(how_to_go_on(limit, unread))
+
+
+def _template(output: str, template: str | None, null: bytes) -> Callable[[ConsumedRecord], bytes] | None:
+    """Return the function that formats a record, or None for JSON."""
+    if output == "json":
+        if template is not None:
+            raise click.UsageError("--template and --output json are mutually exclusive")
+        return None
+    try:
+        render = compile_template(_PLAIN_TEMPLATE if template is None else template, null)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--template") from error
+    if template and not any(f"{{{field}}}" in template for field in TEMPLATE_FIELDS):
+        ours = re.sub("%.", lambda found: _KCAT_FIELDS.get(found[0], found[0]), template)
+        if ours != template:
+            print_warning(f"the template is written as it stands, because % marks no field; try -f '{ours}'")
+    return render
+
+
+def _decoder(
     timeout_s: float,
     *,
     schema_registry: str | None = None,
@@ -299,20 +391,13 @@ def _renderer(
     protos: tuple[Path, ...] = (),
     key_message: str | None = None,
     value_message: str | None = None,
-) -> Callable[[ConsumedRecord], bytes]:
-    if template is not None and output == "json":
-        raise click.UsageError("--template and --output json are mutually exclusive")
+) -> PartDecoder | None:
     if map_entries is not None and schema_registry is None:
         raise click.UsageError("--map-entries needs --schema-registry")
-    try:
-        text = _PLAIN_TEMPLATE if template is None else template
-        render = None if output == "json" else compile_template(text, null)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--template") from error
     messages = local_messages(protos, key_message, value_message)
     if schema_registry is None and not messages:
-        return render or record_to_json
-    return decoding_renderer(schema_registry, timeout_s, render, map_entries, messages)
+        return None
+    return PartDecoder(schema_registry, timeout_s, map_entries, messages)
 
 
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:
@@ -331,6 +416,7 @@ def _consume(
     records_max: int | None,
     idle_s: float | None,
     progress: Progress,
+    search: Search | None,
 ) -> bool:
     """Write records to standard output until the offsets `ends`, `records_max`, or `idle_s` without any.
 
@@ -340,9 +426,12 @@ def _consume(
     # Buffer the output, because stdout may be unbuffered (PYTHONUNBUFFERED) and a write per record is slow.
     pending = bytearray()
     rendered = dict(consumer.positions)
+    is_shared_terminal = sys.stdout.isatty()
 
     def flush() -> bool:
         """Write the output, then commit its offsets if due. Return False if the member must rejoin."""
+        if pending and is_shared_terminal:
+            progress.clear()
         _write(sys.stdout.buffer, pending)
         if member is not None:
             member.processed |= rendered
@@ -354,15 +443,18 @@ def _consume(
     while consumer.positions or ends is None:
         if not consumer.positions:  # the group has more members than partitions
             time.sleep(_FOLLOW_WAIT_MS / 1000)
-        before = progress.records
+        before = progress.records_read
         for record in consumer.poll() if consumer.positions else ():
             if ends is not None and record.offset >= ends[record.partition]:
                 consumer.unassign(record.partition)
+                continue
+            if search is not None and search.rejects(record):
                 continue
             pending += render(record)
             progress.add(len(record.key or b"") + len(record.value or b""))
             rendered[record.partition] = record.offset + 1
             if progress.records == records_max:
+                consumer.positions[record.partition] = record.offset + 1
                 flush()
                 return True
             if len(pending) >= _WRITE_BYTES and not flush():
@@ -372,7 +464,7 @@ def _consume(
             return False
         _drop_finished(consumer, ends)
         now = time.monotonic()
-        if progress.records > before or consumer.is_failing:
+        if progress.records_read > before or consumer.is_failing:
             last_record_s = now
         elif idle_s is not None and now - last_record_s >= idle_s:
             break
@@ -381,7 +473,7 @@ def _consume(
 
 def _check_share_options(*, exits_at_end: bool) -> None:
     source = click.get_current_context().get_parameter_source
-    names = ("partitions", "from_beginning", "offset", "from_time", "isolation")
+    names = ("partitions", "from_beginning", "offset", "from_time", "before_time", "isolation")
     if any(source(name) is click.core.ParameterSource.COMMANDLINE for name in names):
         raise click.UsageError(
             "a share group decides partitions, position and isolation for its members; "

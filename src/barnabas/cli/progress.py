@@ -29,11 +29,19 @@ class Progress:
     def seconds(self) -> float:
         return self._now_s() - self._began
 
+    @property
+    def records_read(self) -> int:
+        return self.records
+
     def add(self, size_bytes: int) -> None:
         """Count one record, and redraw the terminal's progress line if due."""
         self.records += 1
         self.bytes += size_bytes
-        if self._live and self._now_s() - self._shown_at >= _INTERVAL_S:
+        if self._live:
+            self._draw_if_due()
+
+    def _draw_if_due(self) -> None:
+        if self._now_s() - self._shown_at >= _INTERVAL_S:
             self._shown_at = self._now_s()
             self._shown = True
             draw(self.text())
@@ -45,12 +53,38 @@ class Progress:
         records = counted(self.records, "record")
         return f"{self._verb} {records}, {size_text(self.bytes)}, in {seconds:.2f} s{rate}"
 
-    def finish(self) -> None:
+    def clear(self) -> None:
+        """Erase the progress line, so that other output begins at the start of a line."""
         if self._shown:
-            sys.stderr.write("\r\x1b[K")
+            self._shown = False
+            draw("")
+
+    def finish(self) -> None:
+        self.clear()
         if not self._quiet:
             sys.stderr.write(self.text() + "\n")
             sys.stderr.flush()
+
+
+class SearchProgress(Progress):
+    """Counts the matches of a search as its `records`, and also all the records that it has read."""
+
+    def __init__(self, *, quiet: bool = False, now_s: Callable[[], float] = time.monotonic) -> None:
+        super().__init__("read", quiet=quiet, now_s=now_s)
+        self.misses = 0
+
+    @property
+    def records_read(self) -> int:
+        return self.records + self.misses
+
+    def add_misses(self, count: int) -> None:
+        self.misses += count
+        if self._live:
+            self._draw_if_due()
+
+    def text(self) -> str:
+        read = counted(self.records_read, "record")
+        return f"read {read} and matched {self.records:,}, in {self.seconds:.2f} s"
 
 
 def draw(text: str) -> None:

@@ -104,49 +104,76 @@ def registry_client(url: str, timeout_s: float) -> "RegistryClient":
         raise click.BadParameter(str(error), param_hint="--schema-registry") from None
 
 
-def decoding_renderer(
-    url: str | None,
-    timeout_s: float,
-    template: Callable[[ConsumedRecord], bytes] | None,
-    map_entries: MapEntries = None,
-    messages: Mapping[str, "LocalMessage"] | None = None,
-) -> Callable[[ConsumedRecord], bytes]:
-    """Return a function that decodes a record by its schemas and formats it, by default as a JSON line.
+class PartDecoder:
+    """Decodes keys and values to JSON, and warns of the first few that do not fit their schemas.
 
     `messages` decode the "key" and "value", unless there is a schema id and a registry at `url`.
+
+    Attributes:
+        parts: those of "key" and "value" that it may decode.
     """
-    from barnabas.registry import serde
-    from barnabas.registry.errors import DataError
-    from barnabas.registry.formats import Style
 
-    decoder, warnings = None, 0
-    if url is not None:
-        decoder = serde.Decoder(registry_client(url, timeout_s).by_id, Style(map_entries=map_entries))
+    def __init__(
+        self,
+        url: str | None,
+        timeout_s: float,
+        map_entries: MapEntries = None,
+        messages: Mapping[str, "LocalMessage"] | None = None,
+    ) -> None:
+        from barnabas.registry import serde
+        from barnabas.registry.errors import DataError
+        from barnabas.registry.formats import Style
 
-    def render(record: ConsumedRecord) -> bytes:
-        nonlocal warnings
+        self._schema_id, self._data_error = serde.schema_id, DataError
+        self._decoder, self._messages, self._warnings = None, messages or {}, 0
+        if url is not None:
+            self._decoder = serde.Decoder(
+                registry_client(url, timeout_s).by_id, Style(map_entries=map_entries)
+            )
+        self.parts = ("key", "value") if url is not None else tuple(self._messages)
+
+    def decode(self, record: ConsumedRecord, name: str, notes: dict[str, Any] | None = None) -> bytes | None:
+        """Return the "key" or "value" decoded, or None. `notes` gets the JSON fields that say how."""
+        data = getattr(record, name)
+        if data is None:
+            return None
+        try:
+            if self._decoder is not None and (schema_id := self._schema_id(data)):
+                decoded = self._decoder.decode(data).encode(errors="backslashreplace")
+                if notes is not None:
+                    notes[f"{name}_schema_id"] = schema_id
+                    if decoded == b"null":
+                        notes[f"{name}_encoded_null"] = True
+                    if message := self._decoder.message_name(data):
+                        notes[f"{name}_message"] = message
+                return decoded
+            if name in self._messages:
+                decoded = self._messages[name].decode(data).encode(errors="backslashreplace")
+                if notes is not None:
+                    notes[f"{name}_message"] = self._messages[name].name
+                return decoded
+        except self._data_error as error:
+            if notes is not None:
+                notes[f"{name}_error"] = str(error)
+            self._warnings += 1
+            if self._warnings <= _WARNINGS_MAX:
+                more = "; further warnings are left out" if self._warnings == _WARNINGS_MAX else ""
+                where = f"{record.topic}-{record.partition} offset {record.offset}"
+                print_warning(f"{where}: the {name} is shown raw: {ascii(str(error))[1:-1]}{more}")
+        return None
+
+    def renderer(
+        self, template: Callable[[ConsumedRecord], bytes] | None
+    ) -> Callable[[ConsumedRecord], bytes]:
+        """Return a function that decodes a record and formats it, by default as a JSON line."""
+        return functools.partial(self._render, template)
+
+    def _render(self, template: Callable[[ConsumedRecord], bytes] | None, record: ConsumedRecord) -> bytes:
         decoded: dict[str, Any] = {}
         notes: dict[str, Any] = {}
-        for name, data in (("key", record.key), ("value", record.value)):
-            if data is None:
-                continue
-            try:
-                if decoder is not None and (schema_id := serde.schema_id(data)):
-                    decoded[name] = decoder.decode(data).encode(errors="backslashreplace")
-                    notes[f"{name}_schema_id"] = schema_id
-                    if decoded[name] == b"null":
-                        notes[f"{name}_encoded_null"] = True
-                    if template is None and (message := decoder.message_name(data)):
-                        notes[f"{name}_message"] = message
-                elif messages and name in messages:
-                    decoded[name] = messages[name].decode(data).encode(errors="backslashreplace")
-                    notes[f"{name}_message"] = messages[name].name
-            except DataError as error:
-                notes[f"{name}_error"] = str(error)
-                if (warnings := warnings + 1) <= _WARNINGS_MAX:
-                    more = "; further warnings are left out" * (warnings == _WARNINGS_MAX)
-                    where = f"{record.topic}-{record.partition} offset {record.offset}"
-                    print_warning(f"{where}: the {name} is shown raw: {ascii(str(error))[1:-1]}{more}")
+        for name in self.parts:
+            if (text := self.decode(record, name, None if template else notes)) is not None:
+                decoded[name] = text
         if template is not None:
             return template(record._replace(**decoded))
         fields = (
@@ -158,8 +185,6 @@ def decoding_renderer(
             for name, value in (record_document(record) | notes).items()
         )
         return b"{%s}\n" % b", ".join(fields)
-
-    return render
 
 
 def encoding_options(command: Callable[..., None]) -> Callable[..., None]:

@@ -7,6 +7,7 @@ group and no fetch session, because its callers read few partitions and full fet
 import select
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import DecodeError, ErrorCode
@@ -22,6 +23,7 @@ from barnabas.protocol.record_batch import (
     crc_matches,
     iter_batches,
     parse_records,
+    records_section,
 )
 from barnabas.protocol.records import Record
 
@@ -110,6 +112,8 @@ class Consumer:
     Args:
         positions: partition -> next offset to read.
         on_lost: called, in order with the records, with offsets whose records a repair has given up.
+        skips: given a partition, a batch that is wholly unread and its uncompressed records, returns whether
+            to go past the batch without decoding them.
     """
 
     def __init__(
@@ -125,7 +129,9 @@ class Consumer:
         fetch_bytes: int = DEFAULT_FETCH_BYTES,
         partition_bytes: int = DEFAULT_PARTITION_BYTES,
         on_lost: Callable[[range], None] = lambda _: None,
+        skips: Callable[[int, BatchHeader, bytes], bool] | None = None,
     ) -> None:
+        self._skips = skips
         self._on_lost = on_lost
         self._cluster = cluster
         self._topic = topic
@@ -287,6 +293,10 @@ class Consumer:
     def _records_of(
         self, partition: int, buffer: memoryview, position: int, batch: BatchHeader
     ) -> Iterator[ConsumedRecord]:
+        if self._skips is not None and batch.base_offset >= self.positions[partition]:
+            with suppress(DecodeError):  # decoding the records reports it
+                if self._skips(partition, batch, bytes(records_section(buffer, position, batch))):
+                    return
         log_append_time = batch.timestamp_type is TimestampType.LOG_APPEND_TIME
         for record in fetched_records(buffer, f"{self._topic}-{partition}", position, batch):
             offset = record.offset

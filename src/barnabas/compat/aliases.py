@@ -529,6 +529,8 @@ NAMES: dict[str, dict[str, str]] = {
         ".system.signals": "signal",
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
+    "cli.consume": {".compat.decoding": "decoding_renderer"},
+    "cli.schema_options": {".compat.decoding": "decoding_renderer"},
     "cli.run_command": {".exploration.front_ends.unattended": "exiting_at_stop_signals run_unattended"},
     "testing.exploration": {
         ".exploration.front_ends.pytest_hooks": "Explorer Injector",
