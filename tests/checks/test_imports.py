@@ -15,6 +15,7 @@ SUBJECTS = {
     "tests/unit/protocol/test_hot_codecs.py": "barnabas.compat.fetch",
     "tests/unit/compat/test_creation_rate.py": "barnabas.net.creation_rate",
     "tests/unit/compat/test_move_quota.py": "barnabas.storage.log_moves.quota",
+    "tests/unit/compat/test_record_places.py": "barnabas.protocol.record_places",
     "tests/unit/compat/test_throttle.py": "barnabas.storage.compaction.throttle",
     "tests/net/test_load_generator.py": "benchmarks",
     "tests/unit/benchmarks/test_comparison.py": "benchmarks",

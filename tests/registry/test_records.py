@@ -60,6 +60,17 @@ def test_produce_encodes_json_and_consume_decodes_it(kafka, tmp_path, name):
     assert run(kafka, f"consume {name}").stdout == '{"id":1,"name":"é"}\n{"id":2,"name":"b"}\n'
 
 
+def test_a_search_matches_the_decoded_key_and_value(kafka):
+    kafka.schemas.register("found-key", '"string"')
+    kafka.schemas.register("found-value", record(id="int"))
+    for key, number in ("ann", 1234), ("bob", 5678):
+        kafka.schemas.produce("found", {"id": number}, key=kafka.schemas.encode("found-key", key))
+    kafka.produce("found", "raw 5678", key="ann")
+    assert run(kafka, "consume found --key ann").stdout == '{"id":1234}\nraw 5678\n'
+    assert run(kafka, "consume found --contains 5678").stdout == '{"id":5678}\nraw 5678\n'
+    assert run(kafka, 'consume found --key bob --contains "id":1').stdout == ""
+
+
 def test_json_lines_copy_a_topic_with_encoded_keys_and_tombstones(kafka):
     key_id = kafka.schemas.register("from-key", '"string"')
     kafka.schemas.register("from-value", record(day={"type": "int", "logicalType": "date"}))

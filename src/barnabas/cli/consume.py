@@ -41,13 +41,14 @@ from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
 from barnabas.client.membership import Membership
-from barnabas.client.selection import RecordFilter, Selection
+from barnabas.client.selection import RecordFilter
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 
 _PLAIN_TEMPLATE = "{value}\\n"
 _FOLLOW_WAIT_MS = 500
 _SHARE_RECORDS_MAX = 500
 _WRITE_BYTES = 64 * 1024
+_STARTS_AT_END = "starting at the end of the topic; add --from-beginning or --from-time 10m for older records"
 _KCAT_FIELDS = {
     "%t": "{topic}",
     "%p": "{partition}",
@@ -240,23 +241,12 @@ def command(
       barnabas consume orders --from-beginning --schema-registry http://localhost:8081
       barnabas consume orders --from-beginning --proto protos/ --value-message shop.Order
     """
-    if sum((from_beginning, offset is not None, from_time is not None)) > 1:
-        raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
-    if group is not None and (partitions or share_group is not None):
-        raise click.UsageError("--group excludes --partition and --share-group")
-    if before_time is not None and follow:
-        raise click.UsageError("--before-time ends the reading, so it excludes --follow")
     wanted = RecordFilter(key=key, value_contains=contains, headers=headers)
-    if wanted.has_conditions and (group, share_group) != (None, None):
-        raise click.UsageError(
-            "--key, --header and --contains exclude --group and --share-group, because the group would "
-            "commit the records that do not match, and nobody would see them"
-        )
-    render = _template(output, template, null)
-    if decoder := _decoder(timeout, **decoding):
-        render = decoder.renderer(render)
+    _check_combinations(click.get_current_context().params, wanted)
+    as_text, decoder = _template(output, template, null), _decoder(timeout, **decoding)
+    render = decoder.renderer(as_text) if decoder else as_text or record_to_json
+    if decoder:
         wanted = replace(wanted, decode=decoder.decode, decoded_parts=decoder.parts)
-    render = render or record_to_json
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
@@ -266,16 +256,12 @@ def command(
             kind = Acknowledge[(ack or "accept").upper()]
             _consume_shared(sharer, render, kind, records_max=max_messages, idle_s=idle_exit, quiet=quiet)
         return
-    if ack is not None:
-        raise click.UsageError("--ack requires --share-group")
     exits_at_end = follow is False or before_time is not None
-    search = Search(wanted, quiet=quiet) if wanted.has_conditions else None
+    search = Search(wanted, before_time, quiet=quiet) if wanted.has_conditions else None
     if offset is None and from_time is None:
         offset = "earliest" if from_beginning or before_time is not None else "latest"
         if offset == "latest" and group is None and (exits_at_end or search) and not quiet:
-            print_notice(
-                "starting at the end of the topic; add --from-beginning or --from-time 10m for older records"
-            )
+            print_notice(_STARTS_AT_END)
     read_topic(
         partial(connect, bootstrap_server, timeout),
         topic,
@@ -293,6 +279,23 @@ def command(
         before_time_ms=before_time,
         search=search,
     )
+
+
+def _check_combinations(given: dict[str, Any], wanted: RecordFilter) -> None:
+    group, share_group = given["group"], given["share_group"]
+    if sum((given["from_beginning"], given["offset"] is not None, given["from_time"] is not None)) > 1:
+        raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
+    if group is not None and (given["partitions"] or share_group is not None):
+        raise click.UsageError("--group excludes --partition and --share-group")
+    if given["ack"] is not None and share_group is None:
+        raise click.UsageError("--ack requires --share-group")
+    if given["before_time"] is not None and given["follow"]:
+        raise click.UsageError("--before-time ends the reading, so it excludes --follow")
+    if wanted.has_conditions and (group, share_group) != (None, None):
+        raise click.UsageError(
+            "--key, --header and --contains exclude --group and --share-group, because the group would "
+            "commit the records that do not match, and nobody would see them"
+        )
 
 
 def read_topic(
@@ -316,7 +319,7 @@ def read_topic(
     """Write a topic's records to standard output, alone or as a member of `group`.
 
     Args:
-        before_time_ms: with `exits_at_end`, the end is the first record at or after this time.
+        before_time_ms: with `exits_at_end`, a partition also ends at its first record that is this late.
         search: only its matches are written and count for `records_max`.
     """
     read = partial(
@@ -327,7 +330,13 @@ def read_topic(
         skips=search.skips if search else None,
     )
     write = partial(
-        _consume, render, records_max=records_max, idle_s=idle_s, progress=progress, search=search
+        _consume,
+        render,
+        records_max=records_max,
+        idle_s=idle_s,
+        progress=progress,
+        search=search,
+        before_ms=before_time_ms,
     )
     with new_client() as cluster, ExitStack() as cleanup:
         wanted = _wanted_partitions(topic, partitions, len(cluster.topic(topic).partitions))
@@ -338,27 +347,22 @@ def read_topic(
         while True:
             committed = dict.fromkeys(wanted) if member is None else member.join()
             positions = start.resume(cluster, topic, committed, read_committed=read_committed)
-            selection = Selection(partitions=[*positions], before_time_ms=before_time_ms)
-            ends = _ends(cluster, topic, selection, read_committed=read_committed) if exits_at_end else None
+            latest = partial(
+                admin.list_offsets, cluster, topic, [*positions], admin.LATEST, read_committed=read_committed
+            )
+            ends = latest() if exits_at_end else None
             if search is not None:
                 search.ends = ends
             consumer = read(cluster, topic, positions, read_committed=read_committed)
             if write(consumer, member, ends=ends):
                 if search is not None and consumer.positions:
                     cluster.close()  # fetches may be in flight
-                    ends = ends or _ends(cluster, topic, selection, read_committed=read_committed)
+                    ends = ends or latest()
                     progress.clear()
                     _report_limit(consumer, ends, "-n" if progress.records == records_max else "--idle-exit")
                 return
             cluster.close()  # fetches for the old assignment may be in flight
             cluster.forget_topic(topic)
-
-
-def _ends(cluster: Cluster, topic: str, selection: Selection, *, read_committed: bool) -> dict[int, int]:
-    if not selection.partitions:  # a member without an assignment
-        return {}
-    spans = selection.spans(cluster, topic, read_committed=read_committed)
-    return {partition: span.stop for partition, span in spans.items()}
 
 
 def _report_limit(consumer: Consumer, ends: dict[int, int], limit: str) -> None:
@@ -417,6 +421,7 @@ def _consume(
     idle_s: float | None,
     progress: Progress,
     search: Search | None,
+    before_ms: int | None,
 ) -> bool:
     """Write records to standard output until the offsets `ends`, `records_max`, or `idle_s` without any.
 
@@ -445,7 +450,9 @@ def _consume(
             time.sleep(_FOLLOW_WAIT_MS / 1000)
         before = progress.records_read
         for record in consumer.poll() if consumer.positions else ():
-            if ends is not None and record.offset >= ends[record.partition]:
+            # ListOffsets cannot find this end, because it takes a transaction marker for a record.
+            is_too_late = before_ms is not None and record.timestamp_ms >= before_ms
+            if is_too_late or (ends is not None and record.offset >= ends[record.partition]):
                 consumer.unassign(record.partition)
                 continue
             if search is not None and search.rejects(record):

@@ -60,14 +60,19 @@ class Search:
         ends: the offset at which the search stops in each partition, unless it follows the topic.
     """
 
-    def __init__(self, wanted: RecordFilter, *, quiet: bool) -> None:
+    def __init__(self, wanted: RecordFilter, before_time_ms: int | None, *, quiet: bool) -> None:
+        self._before_time_ms = before_time_ms
         self._wanted = wanted
         self.progress = SearchProgress(quiet=quiet)
         self.ends: Mapping[int, int] | None = None
 
     def skips(self, partition: int, batch: BatchHeader, records: bytes) -> bool:
-        is_in_range = self.ends is None or batch.last_offset < self.ends[partition]
-        if not is_in_range or self._wanted.may_match_in(records):
+        """Return whether a batch has neither a match nor the end of the search, and count it if so."""
+        if self.ends is not None and batch.last_offset >= self.ends[partition]:
+            return False
+        if self._before_time_ms is not None and batch.max_timestamp >= self._before_time_ms:
+            return False
+        if self._wanted.may_match_in(records):
             return False
         self.progress.add_misses(batch.records_count)
         return True

@@ -134,7 +134,9 @@ def _is_same_key(wanted: bytes, stored: bytes, decoded: bytes | None) -> bool:
     if decoded is not None:
         with suppress(ValueError, RecursionError):
             value = json.loads(decoded)
-            return bool(value == wanted.decode() or value == json.loads(wanted))
+            if value == wanted.decode():
+                return True
+            return json.dumps(value, sort_keys=True) == json.dumps(json.loads(wanted), sort_keys=True)
     return False
 
 

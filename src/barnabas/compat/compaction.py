@@ -70,7 +70,7 @@ class OffsetMap:
         tombstones = set(valueless)
         for number, (key, offset) in enumerate(zip(keys, offsets, strict=True)):
             record = encode_record(0, 0, key, None if number in tombstones else b"", [])
-            if not self.put_batch(record, BatchHeader(offset, *[0] * 11, 1)):
+            if not self.put_batch(record, BatchHeader._make([offset, *[0] * 11, 1])):
                 return number
         return len(keys)
 

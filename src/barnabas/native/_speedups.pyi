@@ -18,7 +18,6 @@ from barnabas.replica.grants import Grant, Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.storage.batch_scan import BatchHead
-from barnabas.storage.compaction import record_work
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.producer_state.states import EndTransactionMarker
@@ -144,9 +143,36 @@ class Extension(Protocol):
     def find_record(
         self, section: Buffer, count: int, base_timestamp: int, timestamp_min: int, delta_min: int, /
     ) -> tuple[int, int, int] | None: ...
-    map_keys = staticmethod(record_work.map_keys_in_python)
-    judge_records = staticmethod(record_work.judge_records_in_python)
-    keep_records = staticmethod(record_work.keep_records_in_python)
+    def map_keys(
+        self,
+        section: Buffer,
+        count: int,
+        base_offset: int,
+        last_delta: int,
+        table: bytearray,
+        key_hash: Callable[[bytes, int], bytes],
+        seed: int,
+        room: int,
+        verdicts: bytearray,
+        first_offset: int,
+        /,
+    ) -> tuple[int, int, int]: ...
+    def judge_records(
+        self,
+        section: Buffer,
+        count: int,
+        base_offset: int,
+        last_delta: int,
+        table: bytearray,
+        key_hash: Callable[[bytes, int], bytes],
+        seed: int,
+        end_offset: int,
+        tombstones_stay: bool,
+        /,
+    ) -> bytearray: ...
+    def keep_records(
+        self, section: Buffer, verdicts: Buffer, old_base: int, append_time: int | None, base: int | None, /
+    ) -> tuple[bytes, int, int]: ...
     def encode_records(self, pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]: ...
     def pack_producers(self, states: list[ProducerState], /) -> tuple[bytes, bytes]: ...
 

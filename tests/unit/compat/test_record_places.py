@@ -6,8 +6,11 @@ import pytest
 
 from barnabas.base.errors import DecodeError
 from barnabas.protocol import record_places
+from barnabas.protocol.record_batch import crc_matches, parse_header, parse_records
 from barnabas.protocol.record_places import iter_record_places
 from barnabas.protocol.records import decode_records, encode_record
+from barnabas.storage.compaction import batch_rewrite
+from harness.batches import build_batch
 
 
 def section_of(random: Random, count: int, *, is_dense: bool, same: bool) -> bytes:
@@ -99,3 +102,13 @@ def test_bytes_left_over_or_missing_are_refused() -> None:
     ):
         with pytest.raises(DecodeError):
             list(iter_record_places(content, count, is_dense=True))
+
+
+def test_a_batch_is_rewritten_with_the_records_that_were_chosen_by_their_places() -> None:
+    batch = build_batch([b"a", b"b", b"c"])
+    header, section, kept = parse_header(batch), batch[61:], batch_rewrite.Kept()
+    kept.add_chosen(next(iter_record_places(section, 3, is_dense=True)), [True, False, True])
+    content, _ = batch_rewrite.rewritten_batch(section, header, kept, None)
+    records = parse_records(content, 0, parse_header(content))
+    assert [(record.offset, record.value) for record in records] == [(0, b"a"), (2, b"c")]
+    assert crc_matches(content, 0, parse_header(content))
