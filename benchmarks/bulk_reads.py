@@ -6,7 +6,6 @@ python -m benchmarks.bulk_reads [--release OTHER_VENV/bin/barnabas]
 import argparse
 import os
 import socket
-import statistics
 import tempfile
 import threading
 import time
@@ -20,12 +19,12 @@ from benchmarks.compare.brokers import SETTINGS, tls_settings
 from benchmarks.compare.generators import run_program
 from benchmarks.compare.topics import filled_topic
 from benchmarks.compare.workloads.raw import frame, sample
-from benchmarks.tables import summary, table
+from benchmarks.tables import paired_ratio, ratio_text, summary, table
 from benchmarks.traffic import CATCH_UP, Fetch
 from harness.broker import BarnabasBroker
 from harness.ports import free_ports
 
-ROUND_S = 1
+ROUND_S = 0.5
 PLAIN, BARE = "Catching up, requests/s", "Bare sendfile"
 
 
@@ -84,7 +83,7 @@ class Side(ExitStack):
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--release", type=Path, help="the `barnabas` of a release, for a further column")
-    parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--rounds", type=int, default=9)
     options = parser.parse_args()
     rounds = defaultdict(lambda: defaultdict(list))
     with ExitStack() as stack:
@@ -113,8 +112,8 @@ def main() -> None:
             ]
         )
     )
-    share = statistics.median(rounds[PLAIN]["Barnabas"]) / statistics.median(rounds[PLAIN][BARE])
-    print(f"\nBarnabas catches up at {share:.2f} of the bare server's rate.")
+    share = ratio_text(paired_ratio(rounds[PLAIN]["Barnabas"], rounds[PLAIN][BARE]))
+    print(f"\nBarnabas catches up at {share} of the bare server's rate.")
 
 
 if __name__ == "__main__":

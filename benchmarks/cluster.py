@@ -182,12 +182,15 @@ class Measurements:
         self.cluster.wait_in_sync()
         self.cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
 
-    def all(self, sizes: list[int]) -> Iterator[tuple[str, list[float]]]:
+    def all(self, sizes: list[int], *, fewer_rows: bool = False) -> Iterator[tuple[str, list[float]]]:
         for name, load in LOADS.items():
+            if fewer_rows and name == "4 partitions of 10 records":
+                continue
             yield self.rounds(f"Produce, {name} (records/s)", partial(self.throughput, load))
         synced = partial(self.throughput, LOADS["4 partitions of 10 records"], flush_messages="1")
         yield self.rounds("Produce, 4 partitions of 10 records, flush.messages=1 (records/s)", synced)
-        yield self.rounds("librdkafka, producer and group (records/s)", self.librdkafka)
+        if not fewer_rows:
+            yield self.rounds("librdkafka, producer and group (records/s)", self.librdkafka)
         yield "Follower catch-up (MB/s)", self.catch_up()
         yield "Memory per broker (MB)", [self.memory_mb()]
         topics: list[tuple[str, bytes]] = []
@@ -219,6 +222,7 @@ def main() -> None:
         "--partitions", type=int, nargs="*", default=[1000, 10_000], help="multiples of 1,000"
     )
     parser.add_argument("--quick", action="store_true", help="skip the warm-up")
+    parser.add_argument("--fewer-rows", action="store_true", help="skip two rates that repeat the others")
     options = parser.parse_args()
     figures: dict[str, list[list[float]]] = {}
     not_warm: set[str] = set()
@@ -235,7 +239,7 @@ def main() -> None:
                 measurements = Measurements(cluster, directory, warms_up=not options.quick)
                 not_warm = measurements.not_warm
                 with cluster:
-                    for name, values in measurements.all(options.partitions):
+                    for name, values in measurements.all(options.partitions, fewer_rows=options.fewer_rows):
                         print(time.strftime("%X"), f"{kind}: {name}: {summary(values)}", file=sys.stderr)
                         figures.setdefault(name, []).append(values)
     finally:  # a failure keeps the rows before it

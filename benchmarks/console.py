@@ -12,7 +12,7 @@ from barnabas.protocol import messages as m
 from benchmarks.compare.generators import load
 from benchmarks.compare.topics import create_topic, filled_topic, wait_until
 from benchmarks.compare.workloads.raw import frame
-from benchmarks.tables import ratio, summary, table, verdict
+from benchmarks.tables import decisive, paired_ratio, ratio_text, summary, table, verdict
 from benchmarks.traffic import BenchmarkError, Fetch
 from harness.console import Visitor, console_broker, open_browser
 from harness.process_counters import read_counters
@@ -70,9 +70,9 @@ def main() -> None:
     rows = [["Fetches page", "p99 µs", "Ratio to closed", "Target"]]
     for case, title in CASES.items():
         times = [one[case] for one in rounds]
-        found = ratio(times, closed_us)
-        target = verdict(found, 1.1) if title.startswith("Open") else ""
-        rows.append([title, summary(times), "" if found is None else f"{found:.2f}", target])
+        found = paired_ratio(times, closed_us)
+        target = verdict(decisive(found), 1.1) if title.startswith("Open") else ""
+        rows.append([title, summary(times), ratio_text(found), target])
     print(f"{table(rows)}\n\nA refresh costs the broker {refresh_ms:.2f} ms of CPU.")
 
 

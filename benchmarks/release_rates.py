@@ -1,26 +1,35 @@
 """Fetch, commit and produce rates over sockets, with this checkout and with an installed release.
 
     python -m benchmarks.release_rates OTHER_VENV/bin/barnabas [--rounds 25] [--scrape 15 --groups 1000]
+    python -m benchmarks.release_rates OTHER_VENV/bin/barnabas --workloads [NAME ...] [--cases REGEX]
 
 The two brokers take short turns, so that a change in the machine's speed hits both. Each ratio is the median
 of the rounds. The rate per second of the broker's CPU time leaves out the cost of this client.
 With --scrape, a turn lasts one scrape interval and begins with a scrape, and a ratio is the geometric
 mean, because a median would hide work that only some scrapes cause.
+With --workloads, the rows are those of `./dev bench`, with the release in the place of Apache Kafka.
 Linux only.
 """
 
 import argparse
+import re
+import resource
 import socket
 import statistics
+import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
 
 from barnabas.protocol import messages as m
+from benchmarks.compare.brokers import Barnabas
+from benchmarks.compare.comparison import ROUNDS, Comparison
+from benchmarks.compare.results import Results
+from benchmarks.compare.workloads import WORKLOADS
 from benchmarks.micro.hot_path import Commit
-from benchmarks.tables import table
+from benchmarks.tables import ROUNDS_MIN, paired_ratio, ratio_text, table
 from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
 from harness.broker import BarnabasBroker
 from harness.console import Visitor
@@ -40,6 +49,10 @@ CASES = {
 }
 CONNECTIONS = 16
 TURN_S = 0.4
+WORKLOAD_ROUND_S = 0.2
+CHECKOUT, RELEASE = "This checkout", "The release"
+ON_SHARED_BROKERS = [name for name, workload in WORKLOADS.items() if not workload.starts_brokers]
+LONG_WORKLOADS = ("compaction", "lookups")
 
 
 class Side(ExitStack):
@@ -97,20 +110,89 @@ class Side(ExitStack):
         return rates
 
 
+def measure_workloads(
+    program: Path, names: list[str], cases: re.Pattern[str] | None, rounds: int | None, folder: Path
+) -> Results:
+    """Measure workloads of `./dev bench` on this checkout, and on the release that `program` starts."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    (folder / "results.jsonl").touch()
+    results = Results(folder / "results.jsonl")
+    comparison = Comparison(results, rounds or ROUNDS, WORKLOAD_ROUND_S, 1, is_timed=rounds is None)
+    for name in names:
+        workload = WORKLOADS[name].only(cases)
+        with ExitStack() as stack:
+            brokers = []
+            for side, environment in (CHECKOUT, Path(sys.prefix)), (RELEASE, program.absolute().parents[1]):
+                directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
+                broker = Barnabas(
+                    environment, directory, workload.settings, shared=not workload.starts_brokers
+                )
+                broker.name = side
+                stack.callback(broker.kill)
+                if not workload.starts_brokers:
+                    broker.start()
+                brokers.append(broker)
+            comparison.run(name, workload, brokers)
+    return results
+
+
+def workload_rows(results: Results) -> list[list[str]]:
+    """Return a row for each figure. It is slower or faster only if its whole interval says so."""
+    rows = [["Workload", "Case", "Figure", "Checkout / release", "Rounds", "Result"]]
+    for name, case in dict.fromkeys((line["workload"], line["case"]) for line in results.lines):
+        where = {"workload": name, "case": case}
+        if failures := results.select("failed", **where):
+            rows.append([name, case, "", "", "", f"**failed**: {failures[0]}"])
+            continue
+        for metric, heading in WORKLOADS[name].metrics.items():
+            now, before = (results.rounds(metric, server=side, **where) for side in (CHECKOUT, RELEASE))
+            found = paired_ratio(now, before)
+            if found is None or len(now) < ROUNDS_MIN:
+                outcome = "no verdict"
+            elif found.low <= 1 <= found.high:
+                outcome = "no clear change"
+            elif (found.median > 1) == metric.endswith("_per_s"):
+                outcome = "faster"
+            else:
+                outcome = "**slower**"
+            rows.append([name, case, heading, ratio_text(found), str(len(now)), outcome])
+    return rows
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the `barnabas` of the release")
-    parser.add_argument("--rounds", type=int, default=25)
+    parser.add_argument(
+        "--rounds", type=int, help="default: 25; with --workloads, as many as the schedule allows"
+    )
     parser.add_argument("--scrape", type=float, default=0, metavar="SECONDS", help="the scrape interval")
     parser.add_argument("--groups", type=int, default=0, help="further groups, each with a committed offset")
+    parser.add_argument(
+        "--workloads",
+        nargs="*",
+        choices=WORKLOADS,
+        metavar="NAME",
+        help="measure these workloads of `./dev bench`; without a name, all but the four longest",
+    )
+    parser.add_argument("--cases", type=re.compile, metavar="REGEX", help="with --workloads: the rows")
     given = parser.parse_args()
+    if given.workloads is not None:
+        if given.scrape or given.groups:
+            parser.error("--scrape and --groups do not apply to --workloads")
+        names = given.workloads or [name for name in ON_SHARED_BROKERS if name not in LONG_WORKLOADS]
+        with tempfile.TemporaryDirectory() as folder, redirect_stdout(sys.stderr):
+            results = measure_workloads(given.program, names, given.cases, given.rounds, Path(folder))
+        print(table(workload_rows(results)))
+        sys.exit(1 if results.failed_workloads() else 0)
+    if given.cases:
+        parser.error("--cases needs --workloads")
     load = given.scrape, given.groups
     average = statistics.geometric_mean if given.scrape else statistics.median
     lines = [("Request", "Rate", "Per CPU second")]
     with Side([str(given.program.absolute())], *load) as old, Side(None, *load) as new:
         for name, shape in CASES.items():
             rounds = []
-            for number in range(given.rounds):
+            for number in range(given.rounds or 25):
                 rates = {side: side.turn(shape) for side in ((old, new) if number % 2 else (new, old))}
                 rounds.append([now / before for now, before in zip(rates[new], rates[old], strict=True)])
             lines.append((name, *(f"{average(ratios):.3f}" for ratios in zip(*rounds, strict=True))))

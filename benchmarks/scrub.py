@@ -14,7 +14,7 @@ from benchmarks.compare.brokers import SETTINGS
 from benchmarks.compare.host import cpu_s
 from benchmarks.compare.topics import filled_topic
 from benchmarks.compare.workloads.raw import fetch, produce
-from benchmarks.tables import table
+from benchmarks.tables import interval, table
 from benchmarks.traffic import HEADLINE, Fetch, Produce
 from harness.broker import BarnabasBroker
 
@@ -67,11 +67,11 @@ def main() -> None:
         for broker in brokers:
             stack.enter_context(filled_topic(broker, STORED))
         off, always = (idle_share(broker, options.rounds) for broker in brokers)
-        rows, medians = [["Case", "Requests/s, scrubbing / not", "Range"]], []
+        rows, medians = [["Case", "Requests/s, scrubbing / not", "Interval"]], []
         for name, shape in HEADLINE.items():
             ratios = list(rate_ratios(brokers, shape, options.rounds, options.seconds))
             medians.append(statistics.median(ratios))
-            rows.append([name, f"{medians[-1]:.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"])
+            rows.append([name, f"{medians[-1]:.2f}", "{:.2f} to {:.2f}".format(*interval(ratios))])
     print(table([*rows, ["Geometric mean", f"{statistics.geometric_mean(medians):.3f}", ""]]))
     print(f"\nOn an idle broker, the scrub uses {always - off:.1%} of a core.")
 

@@ -1,7 +1,6 @@
 """How exactly quotas hold, and what they and ACLs cost: `python -m benchmarks.security`."""
 
 import argparse
-import statistics
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -15,7 +14,7 @@ from benchmarks.compare.brokers import SETTINGS
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import filled_topic
 from benchmarks.compare.workloads.raw import fetch, fetch_in_session
-from benchmarks.tables import SPREAD_MAX, spread, table, verdict
+from benchmarks.tables import decisive, paired_ratio, ratio_text, table, verdict
 from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
 from harness.broker import BarnabasBroker
 from harness.security import AUTHORIZER, add_acls, set_quota
@@ -34,13 +33,12 @@ def compare(
     measures: Sequence[Callable[..., Figures]], figure: str, bound: float, *arguments: object
 ) -> list[str]:
     """Return the second broker's figure as a ratio to the first's, from rounds in alternating order."""
-    ratios = []
+    rounds: list[list[float]] = [[], []]
     for number in range(ROUNDS):
-        found = {one: measures[one](*arguments)[figure] for one in (number % 2, 1 - number % 2)}
-        ratios.append(found[1] / found[0])
-    median = statistics.median(ratios) if spread(ratios) <= SPREAD_MAX else None
-    shown = "" if median is None else f"{median:.2f}"
-    return [shown, f"{min(ratios):.2f} to {max(ratios):.2f}", verdict(median, bound)]
+        for one in number % 2, 1 - number % 2:
+            rounds[one].append(measures[one](*arguments)[figure])
+    found = paired_ratio(rounds[1], rounds[0])
+    return [ratio_text(found), verdict(decisive(found), bound)]
 
 
 def acl_cost(brokers: Sequence[BarnabasBroker], seconds: float) -> Iterator[list[str]]:
@@ -85,7 +83,7 @@ def quota_accuracy(brokers: Sequence[BarnabasBroker], seconds: float) -> Iterato
         for key, rate in rates.items():
             share = rate.result() / QUOTA_BYTES_PER_S
             target = f"0.9 to 1.1: {'met' if 0.9 <= share <= 1.1 else '**missed**'}"
-            yield [f"`{key}` over {seconds:g} s, measured / quota", f"{share:.3f}", "", target]
+            yield [f"`{key}` over {seconds:g} s, measured / quota", f"{share:.3f}", target]
 
 
 def main() -> None:
@@ -93,7 +91,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=60, help="duration of each of the two parts")
     seconds = parser.parse_args().seconds
     secured = AUTHORIZER | {"super.users": "", "allow.everyone.if.no.acl.found": "true"}
-    rows = [["Measurement", "Ratio", "Range", "Target"]]
+    rows = [["Measurement", "Ratio", "Target"]]
     for part, settings, duration in (
         (acl_cost, secured, seconds / len(FETCHES) / ROUNDS / 2),
         (quota_accuracy, {}, seconds),

@@ -15,7 +15,7 @@ from statistics import median
 from barnabas.protocol import messages
 from barnabas.testing import KafkaBroker, KafkaCluster, shutdown
 from barnabas.testing.processes import FORK_SERVER
-from benchmarks.tables import number, table, verdict
+from benchmarks.tables import decisive, number, paired_ratio, ratio_text, table, verdict
 from harness.broker import BarnabasBroker
 from harness.wire import Wire
 
@@ -67,9 +67,13 @@ def main():
         times["start, produce, read, close"].append(small_test_ms())
     rows = [["Measurement", "Milliseconds", "Ratio to `barnabas serve`", "Target"]]
     for name, measured in times.items():
-        ratio = median(measured) / median(times["barnabas serve"])
-        target = verdict(ratio, TARGETS[name]) if name in TARGETS else ""
-        rows.append([name, number(median(measured)), f"{ratio:.2f}", target])
+        if name.startswith("first"):  # measured before the rounds, so without a partner
+            shown, target = f"{median(measured) / median(times['barnabas serve']):.2f}", ""
+        else:
+            ratio = paired_ratio(measured, times["barnabas serve"])
+            shown = ratio_text(ratio)
+            target = verdict(decisive(ratio), TARGETS[name]) if name in TARGETS else ""
+        rows.append([name, number(median(measured)), shown, target])
     print(table(rows), end="\n\n")
     before = usage()
     for _ in range(options.brokers):

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.compare.generators import load
-from benchmarks.tables import ratio, summary, table
+from benchmarks.tables import paired_ratio, ratio_text, summary, table
 from harness import s3
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
@@ -83,16 +83,8 @@ def compare(rows: list[list[str]], rounds: int, unit: str, measures: dict[str, C
             samples[name].append(measure())
     (title, ours), *others = samples.items()
     for name, theirs in others:
-        found = ratio(ours, theirs)
-        rows.append(
-            [
-                f"{title}, {unit}",
-                summary(ours),
-                name,
-                summary(theirs),
-                "" if found is None else f"{found:.2f}",
-            ]
-        )
+        found = ratio_text(paired_ratio(ours, theirs))
+        rows.append([f"{title}, {unit}", summary(ours), name, summary(theirs), found])
 
 
 def main() -> None:

@@ -21,6 +21,7 @@ class Program:
 
     Attributes:
         installs: it takes `--python` and installs Barnabas itself. The others run the checkout.
+        runs_on_request: it takes minutes, and runs only if `--workloads` names it.
         options, quick_options: its arguments in a normal run, and with `--quick`.
     """
 
@@ -28,6 +29,7 @@ class Program:
     module: str
     method: str
     installs: bool = False
+    runs_on_request: bool = False
     options: str = ""
     quick_options: str = ""
 
@@ -67,6 +69,7 @@ PROGRAMS = {
     "scale": Program(
         title="Scale",
         module="benchmarks.scale",
+        runs_on_request=True,
         options="--seconds 0.3",
         quick_options="--factors 1 --seconds 0.1",
         installs=True,
@@ -82,16 +85,18 @@ PROGRAMS = {
     "cluster": Program(
         title="Clusters",
         module="benchmarks.cluster",
-        options="--partitions 1000",
-        quick_options="--quick --partitions 1000",
+        options="--partitions 1000 --fewer-rows",
+        quick_options="--quick --partitions 1000 --fewer-rows",
         installs=True,
         method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
-        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. Rates are medians of"
-        " three 1-second runs. For Kafka they follow warm-up runs as above, with a minute for the first row"
-        " and 10 seconds for each other. The Produce rows keep one request in flight per connection. Catch-up"
-        " adds a replica to a partition of about 1 GB. The 1,000 partitions are idle. Failover is one"
-        " `kill -9`, timed until every partition has a leader; the controller's 9-second session timeout is"
-        " most of it. All processes share the CPUs, which favors the single-threaded broker.",
+        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. The clusters"
+        " do not run at the same time, so their runs are not paired. Rates are medians of three"
+        " 1-second runs, and a ratio divides the two medians. For Kafka they follow warm-up runs as"
+        " above, with a minute for the first row and 10 seconds for each other. The Produce rows keep"
+        " one request in flight per connection. Catch-up adds a replica to a partition of about 1 GB."
+        " The 1,000 partitions are idle. Failover is one `kill -9`, timed until every partition has a"
+        " leader; the controller's 9-second session timeout is most of it. All processes share the"
+        " CPUs, which favors the single-threaded broker.",
     ),
     "bulk-reads": Program(
         title="The limits of catching up",
@@ -99,11 +104,12 @@ PROGRAMS = {
         quick_options="--rounds 1",
         method="Four connections repeat the fetch of 12 partitions of 170 KB. The bare server parses nothing,"
         " and sends a stored response with one `sendfile` call on a thread for each connection. The small"
-        " fetches come at 1,000 a second in plaintext. Figures are medians of seven 1-second rounds.",
+        " fetches come at 1,000 a second in plaintext. There are nine rounds of half a second.",
     ),
     "links": Program(
         title="Far and slow links",
         module="benchmarks.links",
+        runs_on_request=True,
         quick_options="--seconds 10",
         method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions, once,"
         " timed from its launch. Each has a network namespace and a link of its own, limited by `tc tbf` or"
@@ -142,8 +148,8 @@ PROGRAMS = {
         quick_options="--mib 512 --rounds 1",
         method="MinIO on loopback holds a topic of 512 MiB, twice the cache. A scan in fetches of 1 MiB"
         " is compared with one GET of an object of the same size, first directly and then through a proxy"
-        " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. Figures are"
-        " medians of three alternating rounds. Store, proxy, broker and client share the CPUs, and a scan"
+        " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. The rounds"
+        " are long, so there are only three. Store, proxy, broker and client share the CPUs, and a scan"
         " also verifies checksums and sends the bytes through a second socket.",
     ),
     "security": Program(
@@ -151,18 +157,18 @@ PROGRAMS = {
         module="benchmarks.security",
         options="--seconds 20",
         quick_options="--seconds 5",
-        method="Two brokers run side by side; ratios are medians of nine alternating rounds, with their"
-        " range. Half of the ACLs are prefixes, and decisions are cached, so the first rows measure cache"
+        method="Two brokers run side by side; ratios are medians of nine alternating rounds."
+        " Half of the ACLs are prefixes, and decisions are cached, so the first rows measure cache"
         " hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
         " while another client sends 1,000 small fetches a second.",
     ),
     "scrub": Program(
         title="Scrub",
         module="benchmarks.scrub",
-        options="--rounds 5 --seconds 0.3",
+        options="--rounds 6 --seconds 0.3",
         quick_options="--rounds 1 --seconds 0.1",
         method="Two brokers hold 200 MB in the page cache. One scrubs without a break at the default rate,"
-        " and the other never. Ratios are medians of five alternating 0.3-second rounds of the application"
+        " and the other never. Ratios are medians of six alternating 0.3-second rounds of the application"
         " traffic, during which the other broker is suspended.",
     ),
     "backup": Program(
@@ -179,7 +185,7 @@ PROGRAMS = {
         options="--rounds 3",
         quick_options="--parked 100 --rounds 1",
         method="One client sends 2,000 small fetches a second while 10,000 others are parked."
-        " Figures are medians of three alternating 4-second rounds. The Fetches page is measured as"
+        " A round lasts 4 seconds, so there are only three. The Fetches page is measured as"
         " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
     ),
 }

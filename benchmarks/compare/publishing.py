@@ -1,14 +1,16 @@
 """Writes docs/benchmarks.md and the README's Performance section from the results of one run."""
 
 import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from benchmarks.compare.programs import PROGRAMS
 from benchmarks.compare.report import AIM, render, wrap
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS, lifecycle
-from benchmarks.tables import summary, table
+from benchmarks.tables import CONFIDENCE, ROUNDS_MIN, ratio_text, summary, table
 
 
 class Row(NamedTuple):
@@ -38,6 +40,34 @@ ROWS = {
 }
 """The README's rows, each only if Kafka was warm. The worst of all single-node rows follows them."""
 
+LABELS = {
+    "headline": "{case}",
+    "requests": "{case}",
+    "synced": "synced Produce of {case}",
+    "slow-sync": "synced Produce on a slow disk, {case}",
+    "features": "{case}",
+    "fetch-path": "Fetch with {case}",
+    "waiting": "waking parked fetches, {case}",
+    "latency": "latency at {case}",
+    "slow-latency": "latency with slow syncs, {case}",
+    "librdkafka": "a librdkafka producer and group on {case}",
+    "java": "a Java producer and group on {case}",
+    "java-commits": "committing after each poll in Java, {case}",
+    "java-synced": "a synced Java producer and group on {case}",
+    "share": "a share group with {case}",
+    "share-delay": "latency of a share group with {case}",
+    "cold-reads": "reading a {case}",
+    "coordinators": "{case}",
+    "streams": "a rebalance of a streams group, {case}",
+    "compaction": "compacting {case}",
+    "lookups": "ListOffsets, {case}",
+    "sustained": "a long run of {case}",
+    "lifecycle": "a {case}",
+}
+"""By workload: how the README names any of its cases, which there has no section heading to explain it."""
+
+OTHER_RUN = "This table is from a run of its own"
+
 FAR_CONSUMER = "Java, round trip of 50 ms"
 """The case of benchmarks/links.py that the README has."""
 
@@ -45,12 +75,31 @@ _SECTION = re.compile(r"(?<=^## Performance\n\n).*?(?=\n\n## )", re.MULTILINE | 
 
 
 def publish(results: Results, root: Path) -> None:
-    readme = root / "README.md"
-    text, count = _SECTION.subn(lambda _: readme_section(results), readme.read_text())
+    readme, published = root / "README.md", root / "docs" / "benchmarks.md"
+    carried = carried_sections(results, published.read_text()) if published.exists() else {}
+    text, count = _SECTION.subn(
+        lambda _: readme_section(results, carried.get("links", "")), readme.read_text()
+    )
     if count != 1:
         raise SystemExit(f"{readme} needs one section named Performance")
-    (root / "docs" / "benchmarks.md").write_text(page(render(results)))
+    published.write_text(page(render(results, carried)))
     readme.write_text(text)
+    if carried:
+        print(f"the page keeps its earlier tables of {','.join(carried)}", file=sys.stderr)
+    if missing := [name for name in WORKLOADS if not results.select("case", workload=name)]:
+        print(f"the page lacks {','.join(missing)}; add them with --resume", file=sys.stderr)
+
+
+def carried_sections(results: Results, published: str) -> dict[str, str]:
+    """Return the published section of each program that this run lacks, with a note on its origin."""
+    version = re.search(rf"(?m)^\| {OURS} \| ([^, ]+)", published)
+    note = f"{OTHER_RUN}, with {version[1]}." if version else f"{OTHER_RUN}."
+    sections = {}
+    for name, program in PROGRAMS.items():
+        found = re.search(rf"(?ms)^## {re.escape(program.title)}\n.*?(?=\n\n## )", published)
+        if found and not results.select("workload", workload=name):
+            sections[name] = found[0] if OTHER_RUN in found[0] else f"{found[0]}\n\n{note}"
+    return sections
 
 
 def page(report: str) -> str:
@@ -79,36 +128,48 @@ def losses(results: Results) -> Iterator[tuple[float, Row]]:
 
 
 def cells(results: Results, label: str, row: Row) -> list[str]:
-    """Return the medians with their spreads, and the ratio if the page has one."""
+    """Return the medians with their spreads, and the ratio with its interval if the page has one."""
     where = {"workload": row.workload, "case": row.case}
-    ratio = results.ratio(row.metric, **where)
     return [
         label,
         *(summary(results.rounds(row.metric, server=server, **where)) for server in (OURS, PEER)),
-        "" if ratio is None else f"{ratio:.2f}",
+        ratio_text(results.paired_ratio(row.metric, **where)),
     ]
 
 
-def far_consumer(results: Results) -> Iterator[list[str]]:
+def label_of(row: Row) -> str:
+    """Return a name for any row that is clear without its section of the page."""
+    template = LABELS[row.workload]
+    case = row.case if template == "{case}" else _within_sentence(row.case)
+    return f"{template.format(case=case)}, {_within_sentence(WORKLOADS[row.workload].metrics[row.metric])}"
+
+
+def _within_sentence(text: str) -> str:
+    if text[:2].isupper() or text.startswith("Kafka"):
+        return text
+    return text[0].lower() + text[1:]
+
+
+def far_consumer(results: Results, carried_links: str = "") -> Iterator[list[str]]:
     """Yield its row, if it was measured. It has no ratio, because a consumer may never finish."""
-    for output in results.select("output", workload="links"):
+    for output in results.select("output", workload="links") or [carried_links]:
         if found := re.search(rf"(?m)^\| {FAR_CONSUMER} \| (.*?) \| (.*?) \|", output):
             yield ["A Java consumer 50 ms away reads 53 MB from 48 partitions, one run", *found.groups(), ""]
 
 
-def readme_section(results: Results) -> str:
+def readme_section(results: Results, carried_links: str = "") -> str:
     rows = [
         cells(results, label, row)
         for label, row in ROWS.items()
         if results.is_warm(workload=row.workload, case=row.case)
     ]
-    rows += far_consumer(results)
+    rows += far_consumer(results, carried_links)
     if found := max(losses(results), default=None):
-        workload, (_, case, metric) = WORKLOADS[found[1].workload], found[1]
-        unit = workload.metrics[metric]
-        unit = unit if unit[:2].isupper() else unit[0].lower() + unit[1:]
-        rows.append(cells(results, f"Our worst result, {unit} ({workload.title}: {case})", found[1]))
+        _, worst = found
+        rows.append(cells(results, f"Our worst result: {label_of(worst)}", worst))
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
+    if carried_links:
+        notes.append("The consumer that is 50 ms away was measured in a run of its own.")
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
     version = ".".join(results.about().get(PEER, "").split(".")[:2])
@@ -118,7 +179,9 @@ def readme_section(results: Results) -> str:
         f"A single node of each in one run. Clients and brokers shared the machine's {cores}cores."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
         + " Clients have default settings. The rates are for 12 partitions, after Kafka's JIT compiler had"
-        + " warmed up. Figures are medians of the rounds, and ± is half their range."
+        + " warmed up. A ratio is the median over alternating, paired rounds. The parentheses and ± give"
+        + f" {CONFIDENCE:.0%} confidence intervals of the medians, or the range for startup and memory, which"
+        + f" have fewer than {ROUNDS_MIN} rounds."
     )
     head = ["Measurement", OURS, f"Apache Kafka {version}", "Ratio"]
     return "\n\n".join((wrap(introduction), table([head, *rows]), wrap(" ".join(notes))))

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
-from benchmarks.tables import ratio
+from benchmarks.tables import PairedRatio, paired_ratio
 
 Figures = dict[str, float]
 OURS, PEER = "Barnabas", "Apache Kafka"
@@ -16,7 +16,7 @@ OURS, PEER = "Barnabas", "Apache Kafka"
 class Results:
     """Lines have `about`, or `workload`, `case` and `server` with `figures`, `failed` or `flat`.
 
-    `flat` is whether Apache Kafka's warm-up finished. A program's line has `workload` and `output`. The last
+    `flat` is whether Apache Kafka was warm. A program's line has `workload` and `output`. The last
     line of a workload has `finished_in_s`.
     """
 
@@ -63,13 +63,22 @@ class Results:
         values = self.rounds(metric, **where)
         return statistics.median(values) if values else None
 
+    def round_count(self, **where: str) -> int:
+        """Return the most rounds that one broker has."""
+        return max(len(self.select("figures", server=server, **where)) for server in (OURS, PEER))
+
     def is_warm(self, **where: str) -> bool:
         return all(self.select("flat", **where))
 
     def ratio(self, metric: str, **where: str) -> float | None:
-        """Return Barnabas's `ratio` to Kafka; none without a warm-up, or if a broker was overloaded."""
+        """Return the median of `paired_ratio`."""
+        found = self.paired_ratio(metric, **where)
+        return found.median if found else None
+
+    def paired_ratio(self, metric: str, **where: str) -> PairedRatio | None:
+        """Return Barnabas's ratio to Kafka; none without a warm-up, or if a broker was overloaded."""
         if any(self.rounds("is_overloaded", **where)):
             return None
         if self.select("flat", **where) and not self.select("warm_up", **where):
             return None
-        return ratio(*(self.rounds(metric, server=server, **where) for server in (OURS, PEER)))
+        return paired_ratio(*(self.rounds(metric, server=server, **where) for server in (OURS, PEER)))

@@ -13,12 +13,11 @@ import tempfile
 import time
 import traceback
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from benchmarks.compare import brokers, host
-from benchmarks.compare.comparison import Comparison, reason_of
+from benchmarks.compare.comparison import ROUNDS, SECONDS, Comparison, reason_of
 from benchmarks.compare.programs import PROGRAMS
 from benchmarks.compare.publishing import publish
 from benchmarks.compare.report import render
@@ -30,6 +29,7 @@ from harness.toolchain import ToolchainMissingError, conda_program
 Launcher = Callable[..., brokers.Broker]
 EXIT_BUSY = 3
 BROKERS = ("barnabas", "kafka")
+FULL_RUN = (*WORKLOADS, *(name for name, program in PROGRAMS.items() if not program.runs_on_request))
 FORMER_BROKERS = {"compiled": "barnabas"} | dict.fromkeys(("tansu", "noida", "mock", "sendfile", "nginx"), "")
 FORMER_WORKLOADS = {
     "small-requests": "headline",
@@ -70,7 +70,8 @@ def main() -> int:
     results = Results(output / "results.jsonl")
     print(f"results go to {output}", flush=True)
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
-        setup = {"Hardware": host.describe(directory), "Rounds": f"{options.rounds} of {options.seconds:g} s"}
+        rounds = f"up to {options.rounds}" if options.is_timed else options.rounds
+        setup = {"Hardware": host.describe(directory), "Rounds": f"{rounds} of {options.seconds:g} s"}
         launchers = prepare(options, Path(scratch), setup)
         begin(results, options.workloads, setup)
         compare(options, Path(scratch), launchers, results)
@@ -148,17 +149,15 @@ def compare(options: argparse.Namespace, scratch: Path, launchers: list[Launcher
     made: list[brokers.Broker] = []
     with contextlib.ExitStack() as stack:
         for name in filter(WORKLOADS.__contains__, options.workloads):
-            workload = WORKLOADS[name]
-            workload = replace(
-                workload,
-                cases={case: run for case, run in workload.cases.items() if options.cases.search(case)},
-            )
+            workload = WORKLOADS[name].only(options.cases)
             shared = not workload.starts_brokers
             with recorded(name, results):
                 if not (shared and made and all(is_serving(broker.port) for broker in made)):
                     stack.close()
                     made.clear()
-                    comparison = Comparison(results, options.rounds, options.seconds, options.warm_up)
+                    comparison = Comparison(
+                        results, options.rounds, options.seconds, options.warm_up, options.is_timed
+                    )
                     for launch in launchers:
                         folder = stack.enter_context(tempfile.TemporaryDirectory(dir=scratch))
                         made.append(launch(Path(folder), workload.settings, shared=shared))
@@ -208,7 +207,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add(
         "--workloads",
         type=partial(names_among, WORKLOADS | PROGRAMS, FORMER_WORKLOADS),
-        help="default: the single-node comparisons; with --resume, all that failed or are missing",
+        help="default: the single-node comparisons; with --resume, what failed or --publish would add",
     )
     add(
         "--python",
@@ -216,15 +215,28 @@ def parse(arguments: list[str]) -> argparse.Namespace:
         type=interpreter,
         help="interpreter to install Barnabas for, or `bundle` for that of the bundles (default: this one)",
     )
-    add("--cases", type=re.compile, default="", metavar="REGEX", help="measure only the matching rows")
-    add("--rounds", type=int, help="measurements per broker and case (default: 3)")
-    add("--seconds", type=float, help="duration of a measurement (default: 1)")
+    add(
+        "--cases",
+        type=re.compile,
+        metavar="REGEX",
+        help="measure the matching rows (default: the published rows; `.` is all)",
+    )
+    add(
+        "--rounds",
+        type=int,
+        help=f"measurements per broker and case (default: as many as the schedule allows, up to {ROUNDS})",
+    )
+    add("--seconds", type=float, help=f"duration of a measurement (default: {SECONDS})")
     add("--warm-up", type=float, metavar="FACTOR", help="scale the limits on warm-up time")
     add("--quick", action="store_true", help="check that everything runs: one short round, no warm-up")
     add("--busy-ok", action="store_true", help="run even if other programs use the CPUs")
     add("--directory", type=Path, help="directory for the brokers' files (default: the output directory)")
     add("--output", type=Path, help="directory for the results (default: a new one in .bench)")
-    add("--publish", action="store_true", help="measure all workloads; rewrite the published figures")
+    add(
+        "--publish",
+        action="store_true",
+        help="measure all workloads but links and scale; rewrite the published figures",
+    )
     add("--resume", type=Path, metavar="DIRECTORY", help="measure workloads again, into the run in DIRECTORY")
     add("--report", type=Path, help="only write the report for a results.jsonl")
     add("--list", action="store_true", help="list the workloads and brokers")
@@ -234,14 +246,19 @@ def parse(arguments: list[str]) -> argparse.Namespace:
             parser.error(f"{options.resume} has no results.jsonl")
         if options.workloads is None:
             earlier = Results(options.resume / "results.jsonl")
-            options.workloads = [name for name in WORKLOADS | PROGRAMS if not earlier.is_complete(name)]
+            options.workloads = [
+                name
+                for name in WORKLOADS | PROGRAMS
+                if name in earlier.failed_workloads() or (name in FULL_RUN and not earlier.is_complete(name))
+            ]
     elif options.publish:
         if options.workloads is not None:
             print("the page comes from one run, so all workloads are measured; see --resume", file=sys.stderr)
-        options.workloads = [*WORKLOADS, *PROGRAMS]
+        options.workloads = [*FULL_RUN]
     elif options.workloads is None:
         options.workloads = [*WORKLOADS]
-    for name, normal, quick in (("rounds", 3, 1), ("seconds", 1, 0.3), ("warm_up", 1, 0)):
+    options.is_timed = options.rounds is None and not options.quick
+    for name, normal, quick in (("rounds", ROUNDS, 1), ("seconds", SECONDS, 0.3), ("warm_up", 1, 0)):
         if getattr(options, name) is None:
             setattr(options, name, quick if options.quick else normal)
     if options.rounds < 1 or options.seconds <= 0 or options.warm_up < 0:

@@ -13,7 +13,7 @@ from benchmarks.compare.workloads import (
     streams,
     synced,
 )
-from benchmarks.tables import verdict
+from benchmarks.tables import decisive, verdict
 from benchmarks.traffic import HEADLINE
 
 
@@ -26,7 +26,10 @@ class Target:
     unit: str = ""
 
     def verdict(self, results: Results, metric: str, **where: str) -> str:
-        value = results.median(metric, server=OURS, **where) if self.unit else results.ratio(metric, **where)
+        if self.unit:
+            value = results.median(metric, server=OURS, **where)
+        else:
+            value = decisive(results.paired_ratio(metric, **where))
         is_warm = bool(self.unit) or results.is_warm(**where)
         return verdict(value, self.bound, at_least=self.at_least, unit=self.unit, is_warm=is_warm)
 

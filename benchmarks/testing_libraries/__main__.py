@@ -16,7 +16,7 @@ from pathlib import Path
 from statistics import median
 
 from barnabas.testing import KafkaBroker
-from benchmarks.tables import number, table, verdict
+from benchmarks.tables import decisive, number, paired_ratio, ratio_text, table, verdict
 from harness.libraries import Clone, environment
 
 TARGET = 2
@@ -63,12 +63,12 @@ def main() -> None:
             program = subprocess.Popen(command, cwd=folder, env=environment(), **pipes)
             starts[language] = partial(program_ms, cleanup.enter_context(program))
         times = [{language: start() for language, start in starts.items()} for _ in range(rounds + 1)]
-    later = {language: median(one[language] for one in times[1:]) for language in starts}
+    later = {language: [one[language] for one in times[1:]] for language in starts}
     rows = [["Language", "First, ms", "Later, ms", "Ratio to Python", "Target"]]
     for language, ms in later.items():
-        first_ms, ratio = times[0][language], ms / later["python"]
-        target = "" if language == "python" else verdict(ratio, TARGET)
-        rows.append([language, number(first_ms), number(ms), f"{ratio:.2f}", target])
+        first_ms, ratio = times[0][language], paired_ratio(ms, later["python"])
+        target = "" if language == "python" else verdict(decisive(ratio), TARGET)
+        rows.append([language, number(first_ms), number(median(ms)), ratio_text(ratio), target])
     print(table(rows))
 
 

@@ -15,6 +15,9 @@ from benchmarks.traffic import records
 
 METRICS = {"records_per_s": "Records/s", "record_cpu_us": "CPU µs/record"}
 LATENCIES = {"p50_us": "p50 µs", "p99_us": "p99 µs"}
+ROUNDS_S = 18
+"""Each round also starts its clients."""
+REPEATED = ("100 partitions", "12 partitions, gzip", "12 partitions, zstd")
 SUSTAINED_SHARE = 0.85
 """A broker that delivers less of a fixed rate is overloaded, and its latency is that of a growing queue."""
 
@@ -71,7 +74,12 @@ LIBRDKAFKA = Workload(
     metrics=METRICS,
     cases=cases(java=False)
     | {"12 partitions, idempotent": partial(pipeline, setting="enable.idempotence=true")},
-    warm_up_s=45,
+    repeated_cases=(
+        *REPEATED,
+        "12 partitions, idempotent",
+    ),
+    warm_up_s=20,
+    rounds_s=ROUNDS_S,
 )
 JAVA = Workload(
     title="Java client",
@@ -79,7 +87,9 @@ JAVA = Workload(
     " by default. One client JVM serves all runs.",
     metrics=METRICS,
     cases=cases(java=True),
-    warm_up_s=55,
+    repeated_cases=REPEATED,
+    warm_up_s=30,
+    rounds_s=ROUNDS_S,
 )
 JAVA_COMMITS = Workload(
     title="Java consumers that commit after each poll",
@@ -92,7 +102,9 @@ JAVA_COMMITS = Workload(
             pipeline, java=True, setting="committing.groups=4 rate=1000"
         ),
     },
-    warm_up_s=40,
+    repeated_cases=("Four groups, limited to 1,000 records/s",),
+    warm_up_s=20,
+    rounds_s=ROUNDS_S,
 )
 LATENCY = Workload(
     title="End-to-end latency",
@@ -105,5 +117,7 @@ LATENCY = Workload(
         "1,000 records/s, linger.ms=0": partial(pipeline, rate=1_000, setting="linger.ms=0"),
         "1,000 records/s, default settings": partial(pipeline, rate=1_000),
     },
-    warm_up_s=35,
+    repeated_cases=("1,000 records/s, default settings",),
+    warm_up_s=20,
+    round_factor=2,
 )

@@ -50,12 +50,14 @@ def beside_reader(broker: Broker, *, cold: bool) -> Iterator[Measure]:
 WORKLOAD = Workload(
     title="Cold reads",
     method="The raw generator fetches one small batch 1,000 times a second while a Python client reads a"
-    " backlog of 250 MB repeatedly, 1 MiB per fetch. In the cold case the backlog is evicted from the page"
+    " backlog of 250 MB repeatedly, 1 MiB per fetch. A backlog on disk is evicted from the page"
     " cache before each pass; the host of a virtual machine may still cache it.",
     metrics={"reader_mb_per_s": "Backlog MB/s", "p99_us": "Small fetch p99 µs"},
     cases={
         "Backlog in the page cache": partial(beside_reader, cold=False),
         "Backlog on disk": partial(beside_reader, cold=True),
     },
+    repeated_cases=("Backlog in the page cache",),
     warm_up_s=5,
+    round_factor=2,
 )

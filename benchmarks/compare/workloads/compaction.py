@@ -15,6 +15,7 @@ from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import Topic, broker_config, set_config, temporary_topic, wait_until
+from benchmarks.tables import ROUNDS_MIN
 from benchmarks.traffic import BenchmarkError, an_hour_ago_ms, checked
 from harness.wire import frame_of, produce_request
 
@@ -178,6 +179,7 @@ WORKLOAD = Workload(
         f"{KEYS:,} keys again, after updates of half of them": partial(compaction, updates_of_half),
         f"{SINGLE_RECORDS:,} batches of one record": partial(compaction, single_records),
     },
-    warm_up_s=40,
-    rounds=6,
+    warm_up_s=55,
+    rounds=ROUNDS_MIN,
+    rounds_s=50,
 )

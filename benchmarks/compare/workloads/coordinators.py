@@ -46,6 +46,8 @@ def on_connections(
 
 @contextmanager
 def compaction(broker: Broker) -> Iterator[Measure]:
+    """Compact partitions of `operations.COMPACTED_RECORDS` records, two for each key."""
+
     def measure(_seconds: float) -> Figures:
         with temporary_topic(broker, COMPACTED_PARTITIONS, operations.COMPACTABLE) as topic:
             return repeat(broker, operations.compaction(topic, COMPACTED_PARTITIONS, broker.data_dir), 0)
@@ -55,7 +57,7 @@ def compaction(broker: Broker) -> Iterator[Measure]:
 
 
 WORKLOAD = Workload(
-    title="Transactions, groups and compaction",
+    title="Transactions and groups",
     method="A Python client repeats each exchange, and checks every response. The client limits the rate, so"
     " only CPU is compared."
     f" Kafka's warm-up ends only after {IDLE_RUNS} runs with an idle compiler."
@@ -63,8 +65,7 @@ WORKLOAD = Workload(
     " writes ten records to each partition and commits an offset for each. KIP-848 members share 1,000"
     " partitions and send heartbeats until the group has settled, with"
     " `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12 offsets of each"
-    f" group. A small partition has {operations.COMPACTED_RECORDS:,} records, two for each key, and both"
-    " brokers compact it with `log.cleaner.backoff.ms=200`.",
+    " group.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={
         **{
@@ -87,6 +88,10 @@ WORKLOAD = Workload(
         ),
         "Compact a small partition": compaction,
     },
-    warm_up_s=240,
+    repeated_cases=(
+        TRANSACTION_CASE,
+        "Compact a small partition",
+    ),
+    warm_up_s=90,
     idle_runs=IDLE_RUNS,
 )

@@ -84,4 +84,5 @@ WORKLOAD = Workload(
     own_metrics={"web_mb": "Memory that the console and metrics add, MB"},
     cases={CASE: lifecycle},
     starts_brokers=True,
+    rounds=3,
 )

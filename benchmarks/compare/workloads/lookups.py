@@ -25,7 +25,7 @@ REQUEST_BYTES_MAX = 10_000_000
 
 @dataclass(frozen=True)
 class Lookups:
-    """Partitions that each hold one batch, whose records are a millisecond apart.
+    """Partitions that each hold `batches` batches of `records` records, all a millisecond apart.
 
     Attributes:
         offsets: the records that are looked up by their timestamps, each in a request of its own. Without
@@ -36,10 +36,12 @@ class Lookups:
     records: int
     offsets: tuple[int, ...] = ()
     codec: Codec = Codec.NONE
+    batches: int = 1
     is_cached: bool = True
 
 
-def fill(topic: Topic, shape: Lookups, first_ms: int) -> None:
+def append_to_all(topic: Topic, shape: Lookups, first_ms: int) -> int:
+    """Append one batch to every partition, and return the bytes in all."""
     builder = BatchBuilder(codec=shape.codec)
     for offset, (key, value, trace) in enumerate(records(shape.records)):
         headers = [("trace", trace), ("type", b"order")]
@@ -52,7 +54,7 @@ def fill(topic: Topic, shape: Lookups, first_ms: int) -> None:
             topic_id=topic.id, partition_data=data[start : start + per_request]
         )
         topic.send(m.ProduceRequest(acks=-1, timeout_ms=30_000, topic_data=[part]))
-    os.sync()  # only clean pages can be evicted
+    return len(batch) * shape.partitions
 
 
 def look_up(topic: Topic, partitions: int, timestamp: int, expected: tuple[int, int]) -> None:
@@ -67,7 +69,7 @@ def look_up(topic: Topic, partitions: int, timestamp: int, expected: tuple[int, 
 
 @contextmanager
 def lookups(shape: Lookups, broker: Broker) -> Iterator[Measure]:
-    first_ms, last = an_hour_ago_ms(), shape.records - 1
+    first_ms, last = an_hour_ago_ms(), shape.batches * shape.records - 1
 
     def cached() -> int:
         for offset in shape.offsets:
@@ -80,14 +82,15 @@ def lookups(shape: Lookups, broker: Broker) -> Iterator[Measure]:
         host.evict(files)
         before = host.disk_read_bytes(broker.pid)
         cached()
-        if (read_bytes := host.disk_read_bytes(broker.pid) - before) < log_bytes / 2:
-            raise BenchmarkError(f"the broker read only {read_bytes} of {log_bytes} bytes from the disk")
+        if (read_bytes := host.disk_read_bytes(broker.pid) - before) < batch_bytes / 2:
+            raise BenchmarkError(f"the broker read only {read_bytes} of {batch_bytes} bytes from the disk")
         return 1
 
     with temporary_topic(broker, shape.partitions) as topic:
-        fill(topic, shape, first_ms)
+        for number in range(shape.batches):
+            batch_bytes = append_to_all(topic, shape, first_ms + number * shape.records)
+        os.sync()  # only clean pages can be evicted
         files = list(broker.data_dir.glob(f"{topic.name}-*/0*"))
-        log_bytes = sum(path.stat().st_size for path in files if path.suffix == ".log")
         yield partial(repeat, broker, cached if shape.is_cached else uncached)
 
 
@@ -99,17 +102,17 @@ SHAPES = {
         100, RECORDS_IN_1_MB, codec=Codec.LZ4
     ),
     "Three lookups in 3,000 partitions, batches of 100 records": Lookups(3000, 100, (25, 50, 75)),
-    "One lookup in 1,000 uncached partitions": Lookups(1000, 100, (50,), is_cached=False),
+    "One lookup in 1,000 uncached partitions": Lookups(1000, 100, (250,), batches=5, is_cached=False),
 }
 WORKLOAD = Workload(
     title="Offset lookups by time",
     method="A Python client repeats a ListOffsets request for all partitions of a topic, and checks every"
     " offset and timestamp. Each partition holds one batch, whose records are a millisecond apart. Batch"
     " sizes are before compression. One lookup asks for the middle record, and three lookups ask for the"
-    " quartiles. The uncached partitions have batches of 100 records. Their files are evicted from the page"
-    " cache before each request, and the broker must then read from the disk. The indexes that Kafka has"
-    " mapped into memory cannot be evicted.",
+    " quartiles. The uncached partitions instead have five batches of 100 records, so that their indexes are"
+    " needed. Their files are evicted from the page cache before each request, and the broker must then read"
+    " from the disk. The indexes that Kafka has mapped into memory cannot be evicted.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={name: partial(lookups, shape) for name, shape in SHAPES.items()},
-    warm_up_s=30,
+    warm_up_s=80,
 )

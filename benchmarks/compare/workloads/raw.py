@@ -163,7 +163,8 @@ APPLICATION_TRAFFIC = Workload(
         name: partial(produce if isinstance(shape, Produce) else fetch, shape)
         for name, shape in HEADLINE.items()
     },
-    warm_up_s=60,
+    warm_up_s=45,
+    rounds_s=23,
 )
 VARIATIONS = Workload(
     title="Partitions, codecs, idempotence and offset commits",
@@ -183,11 +184,16 @@ VARIATIONS = Workload(
         "OffsetCommit, 12 partitions, one group": partial(commit, 12, 1),
         "OffsetCommit, 12 partitions, 16 groups": partial(commit, 12, 16),
     },
-    warm_up_s=45,
+    repeated_cases=(
+        "Produce, batches of 500, gzip",
+        "OffsetCommit, 1 partition, one group",
+        "OffsetCommit, 12 partitions, one group",
+    ),
+    warm_up_s=30,
 )
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
-    title="Transactional producers, topic configs and offset lookups",
+    title="Other Produce, ListOffsets and Fetch requests",
     method="The same generator and checks. Produce requests have 12 partitions of 10 records. In the first"
     " case each connection continues a transaction of its own. The 2 KB batches were appended one request at"
     " a time.",
@@ -203,13 +209,17 @@ FEATURES = Workload(
         "ListOffsets, latest, 1,000 partitions": partial(list_offsets, 1000),
         SMALL_BATCHES_CASE: partial(fetch, Fetch(12, 10, connections=4, batches=86)),
     },
-    warm_up_s=45,
+    repeated_cases=(
+        "Produce, lz4 with compression.type=lz4",
+        "Produce with LogAppendTime",
+    ),
+    warm_up_s=25,
 )
 IDLE = Fetch(500, records=1, connections=1, offset=1)
 FETCH_PATH = Workload(
     title="TLS and fetch sessions",
     method="The raw generator repeats two of the application fetches over TLS. Then one connection polls"
-    " partitions that have no new records, with full fetches and with an incremental fetch session.",
+    " partitions that have no new records.",
     metrics=METRICS,
     cases={
         "TLS, one small batch from each of 12 partitions": partial(fetch, Fetch(12), tls=True),
@@ -217,5 +227,6 @@ FETCH_PATH = Workload(
         "500 idle partitions, no session": partial(fetch, IDLE),
         "500 idle partitions, fetch session": partial(fetch_in_session, IDLE),
     },
-    warm_up_s=120,
+    repeated_cases=("500 idle partitions, no session",),
+    warm_up_s=70,
 )

@@ -59,14 +59,15 @@ def queue(broker: Broker, *, workers: int, batch: int = 0, per_poll: int = 500) 
 THROUGHPUT = Workload(
     title="Share groups: throughput",
     method="Java share consumers with implicit acknowledgement drain a backlog of 100-byte records from one"
-    " partition. Every record must arrive once. Either batches hold 100 records and a poll takes the default"
-    " of 500, or each record is produced, fetched and acknowledged on its own.",
+    " partition. Every record must arrive once. Batches hold 100 records where a poll takes the default of"
+    " 500, and otherwise one.",
     metrics={"records_per_s": "Records/s", "record_cpu_us": "CPU µs/record"},
     cases={
         "1 worker, 1 per poll": partial(queue, workers=1, batch=1, per_poll=1),
         "20 workers, 500 per poll": partial(queue, workers=20, batch=100),
     },
-    warm_up_s=30,
+    repeated_cases=("1 worker, 1 per poll",),
+    warm_up_s=12,
 )
 LATENCY = Workload(
     title="Share groups: latency",
@@ -74,5 +75,7 @@ LATENCY = Workload(
     " Latency runs from the time a record was scheduled until a worker's poll returns it.",
     metrics={"p50_us": "p50 µs", "p99_us": "p99 µs"},
     cases={name: partial(queue, workers=workers) for name, workers in WORKERS.items()},
-    warm_up_s=10,
+    repeated_cases=("1 worker",),
+    warm_up_s=5,
+    round_factor=2,
 )

@@ -84,6 +84,7 @@ WORKLOAD = Workload(
         "Restart one member, all with endpoints": partial(rebalances, replaced=1, has_endpoints=True),
         "Restart all members": partial(rebalances, replaced=MEMBERS),
     },
-    warm_up_s=65,
+    repeated_cases=("Restart one member, all with endpoints",),
+    warm_up_s=35,
     idle_runs=IDLE_RUNS,
 )

@@ -16,7 +16,7 @@ from harness import toolchain
 
 PARTITIONS, RECORD_BYTES = 12, 1000
 WARM_UP_ROUNDS, MEASURED_ROUNDS = 30, 30
-"""In multiples of `--seconds`."""
+"""In multiples of a round's duration."""
 CONFIGS = {"segment.bytes": str(16 << 20), "retention.bytes": str(32 << 20)}
 ENDLESS = 10**12
 
@@ -96,5 +96,6 @@ WORKLOAD = Workload(
     cases={"Kafka's performance tools": sustained},
     starts_brokers=True,
     rounds=1,
+    round_factor=2,
     settings={"log.retention.check.interval.ms": "5000"},
 )

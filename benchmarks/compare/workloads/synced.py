@@ -97,7 +97,12 @@ RAW = Workload(
     metrics=raw.METRICS,
     own_metrics={"limit_per_s": "Limit, requests/s", "limit_share": "Barnabas / limit"},
     cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()},
-    warm_up_s=35,
+    repeated_cases=(
+        "500 records, 4 producers",
+        "12 partitions of 10 records, 8 producers",
+        "100 partitions of one record, 8 producers",
+    ),
+    warm_up_s=15,
 )
 SLOW_DISK = Workload(
     title="Synced Produce on a simulated slow disk",
@@ -109,7 +114,9 @@ SLOW_DISK = Workload(
         name: partial(on_slow_disk, SHAPES[name])
         for name in ("One record, 16 producers", "12 partitions of 10 records, 8 producers")
     },
-    warm_up_s=5,
+    repeated_cases=("12 partitions of 10 records, 8 producers",),
+    warm_up_s=3,
+    round_factor=2,
 )
 LONE_PRODUCER = Workload(
     title="Latency on a simulated slow disk",
@@ -119,7 +126,9 @@ LONE_PRODUCER = Workload(
     " End-to-end latency.",
     metrics=clients.LATENCIES,
     cases={f"One producer, {one}": partial(lone_producer, one) for one in LONE_SETTINGS},
-    warm_up_s=10,
+    repeated_cases=(f"One producer, {LONE_SETTINGS[0]}",),
+    warm_up_s=5,
+    round_factor=2,
 )
 JAVA = Workload(
     title="Java client, synced",
@@ -128,4 +137,5 @@ JAVA = Workload(
     metrics=clients.METRICS,
     cases={"12 partitions": partial(clients.pipeline, java=True, configs=CONFIGS)},
     warm_up_s=10,
+    rounds_s=clients.ROUNDS_S,
 )

@@ -58,5 +58,6 @@ WORKLOAD = Workload(
     " median time from sending one record until a Python client has read every consumer's response.",
     metrics={"wake_ms": "Milliseconds"},
     cases={f"{count:,} waiting": partial(wake, count) for count in (1, 5_000)},
+    repeated_cases=("1 waiting",),
     warm_up_s=5,
 )

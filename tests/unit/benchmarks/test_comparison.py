@@ -1,23 +1,25 @@
 """The benchmark's schedule, warm-up rule, report and command line."""
 
 import os
+import re
 import shutil
 from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
 
-from benchmarks import links
-from benchmarks.compare.comparison import Comparison, Workload, is_idle
+from benchmarks import links, release_rates
+from benchmarks.compare.comparison import Comparison, Workload, is_idle, stayed_idle
 from benchmarks.compare.host import ROOT
 from benchmarks.compare.programs import PROGRAMS, Program
-from benchmarks.compare.publishing import ROWS, publish
+from benchmarks.compare.publishing import LABELS, OTHER_RUN, ROWS, Row, label_of, publish
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.run import begin, parse, recorded
 from benchmarks.compare.targets import TARGETS
-from benchmarks.compare.workloads import WORKLOADS
+from benchmarks.compare.workloads import WORKLOADS, compaction
 from benchmarks.micro import hot_path
+from benchmarks.tables import interval, paired_ratio
 from benchmarks.traffic import HEADLINE, BenchmarkError, Fetch
 
 
@@ -54,9 +56,9 @@ def test_the_broker_that_is_measured_first_alternates_between_runs(tmp_path):
 @pytest.mark.parametrize(
     ("ours", "row"),
     [
-        ([1500, 1200, 1800], "1,500 ±20% | 1,000 ±0% | 1.50 | ≥ 1.5: met"),
+        ([1500, 1200, 1800], "1,500 ±20% | 1,000 ±0% | 1.50 (1.20 to 1.80) | ≥ 1.5: met"),
         ([1490, 1490, 1490], "1,490 ±0% | 1,000 ±0% | 1.49 | ≥ 1.5: **missed**"),
-        ([2000, 1000, 4000], "2,000 ±75% | 1,000 ±0% | ≥ 1.5: not measured"),
+        ([2000, 1000, 4000], "2,000 ±75% | 1,000 ±0% | 2.00 (1.00 to 4.00) | ≥ 1.5: not measured"),
         ([9000], "failed | 1,000 ±0% | ≥ 1.5: not measured"),
     ],
 )
@@ -89,13 +91,11 @@ def results(tmp_path):
     return Results(tmp_path / "results.jsonl")
 
 
-def test_the_readme_gets_warm_rows_with_spreads_the_worst_loss_and_no_ratio_that_the_page_withholds(
-    tmp_path, results
-):
+def test_the_readme_gets_warm_rows_with_spreads_intervals_and_the_worst_loss(tmp_path, results):
     (tmp_path / "docs").mkdir()
     shutil.copy(ROOT / "README.md", tmp_path)
     rates = {
-        ("synced", "One record, one producer"): (10, 100, 2000),
+        ("synced", "One record, one producer"): (10, 900, 2000),
         ("synced", "One record, 16 producers"): (500,) * 3,
         ("synced", "500 records, 4 producers"): (800,) * 3,
         ("java", "12 partitions"): (2000,) * 3,
@@ -111,15 +111,15 @@ def test_the_readme_gets_warm_rows_with_spreads_the_worst_loss_and_no_ratio_that
     publish(results, tmp_path)
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
     assert "| Java producer and consumer group" not in after
-    assert "| librdkafka producer and consumer group, records/s | 3,000 ±148% | 1,000 ±0% |  |" in after
+    assert "consumer group, records/s | 3,000 ±148% | 1,000 ±0% | 3.00 (0.10 to 9.00) |" in after
     assert after.count("one run | 7 s | never |  |") == 1
-    worst = "Our worst result, requests/s (Synced Produce: One record, 16 producers)"
+    worst = "Our worst result: synced Produce of one record, 16 producers, requests/s"
     assert f"| {worst} | 500 ±0% | 1,000 ±0% | 0.50 |" in after
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
     page, report = (tmp_path / "docs" / "benchmarks.md").read_text(), render(results)
-    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | ≥ 6: **missed** |\n" in report
-    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 |\n" in page
+    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | ≥ 6: **missed** | 3 |\n" in report
+    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | 3 |\n" in page
     assert "Target" not in page
     assert page.count("\n|") == report.count("\n|")
 
@@ -144,7 +144,7 @@ def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(
     assert "BenchmarkError: no broker" in report
     assert "exit status 1" in report
     wanted = parse(["--publish", "--resume", str(tmp_path)]).workloads
-    assert set(wanted) == (WORKLOADS | PROGRAMS).keys() - {"scale"}
+    assert set(wanted) == (WORKLOADS | PROGRAMS).keys() - {"scale", "links"}
     with pytest.raises(SystemExit, match="the run has Hardware: one, not another"):
         begin(results, wanted, {"Hardware": "another"})
     assert Results(results.path).failed_workloads() == ["java", "scrub"]
@@ -153,8 +153,138 @@ def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(
     assert Results(results.path).select("output") == ["kept"]
 
 
-def test_a_new_published_run_measures_every_workload():
-    assert parse(["--publish", "--workloads=java"]).workloads == [*WORKLOADS, *PROGRAMS]
+def test_a_new_published_run_measures_every_workload_but_the_two_that_run_on_request():
+    wanted = [name for name in (*WORKLOADS, *PROGRAMS) if name not in ("scale", "links")]
+    assert parse(["--publish", "--workloads=java"]).workloads == wanted
+
+
+def test_resuming_repeats_a_failed_program_that_runs_on_request(tmp_path, results):
+    results.add(workload="links", case="all", server=OURS, failed="exit status 1")
+    assert "links" in parse(["--resume", str(tmp_path)]).workloads
+
+
+@pytest.mark.parametrize(
+    ("count", "ranks"), [(1, (1, 1)), (5, (1, 5)), (6, (1, 6)), (8, (1, 8)), (9, (2, 8)), (21, (6, 16))]
+)
+def test_the_interval_of_a_median_has_the_ranks_of_the_sign_test(count, ranks):
+    assert interval(range(count, 0, -1)) == ranks
+
+
+def test_a_ratio_pairs_the_rounds_so_that_a_drift_of_the_machine_cancels_out():
+    assert paired_ratio([2, 20, 200], [1, 10, 100]) == (2, 2, 2)
+    assert paired_ratio([1, 4, 9], [9, 1, 4]).median == 2.25  # the medians are equal
+    assert paired_ratio([3, 3, 3, 5], [1, 0, 1]) == (3, 3, float("inf"))
+    assert paired_ratio([1], [0]) is None
+    assert paired_ratio([1], []) is None
+
+
+@pytest.mark.parametrize(
+    ("round_s", "limits", "is_timed", "count"),
+    [
+        (0.1, {}, True, 21),
+        (0.5, {}, True, 10),
+        (9, {}, True, 6),
+        (9, {}, False, 21),
+        (0.1, {"rounds": 3}, True, 3),
+    ],
+)
+def test_slow_cases_get_fewer_rounds_on_both_brokers(monkeypatch, results, round_s, limits, is_timed, count):
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr("benchmarks.compare.comparison.time", clock)
+
+    @contextmanager
+    def case(broker):
+        def measure(seconds):
+            clock.now += round_s
+            return {"rate": 1}
+
+        yield measure
+
+    workload = Workload(title="", method="", metrics={}, cases={"one": case}, rounds_s=10, **limits)
+    brokers = [SimpleNamespace(name=name, pid=os.getpid()) for name in (OURS, PEER)]
+    Comparison(results, 21, 0.5, 0, is_timed).run("any", workload, brokers)
+    assert [len(results.rounds("rate", server=name)) for name in (OURS, PEER)] == [count, count]
+
+
+def test_only_the_default_number_of_rounds_depends_on_time():
+    assert [parse(words).is_timed for words in ([], ["--rounds=21"], ["--quick"])] == [True, False, False]
+
+
+@pytest.mark.parametrize(("jit_s", "measured_s", "idle"), [(0.3, 7, True), (0.4, 7, False), (0, 2, False)])
+def test_measured_rounds_prove_a_warm_jvm_only_if_they_are_long_and_idle_enough(jit_s, measured_s, idle):
+    assert stayed_idle(jit_s, measured_s) == idle
+
+
+def test_repeated_cases_are_measured_only_on_request_and_the_readme_needs_none():
+    for workload in WORKLOADS.values():
+        assert set(workload.repeated_cases) < workload.cases.keys()
+        assert workload.only(None).cases.keys() == workload.cases.keys() - set(workload.repeated_cases)
+        assert workload.only(re.compile(".")).cases == workload.cases
+    assert all(row.case in WORKLOADS[row.workload].only(None).cases for row in ROWS.values())
+
+
+def test_every_row_has_a_label_of_its_own_without_a_section_heading():
+    assert LABELS.keys() == WORKLOADS.keys()
+    labels = {
+        Row(name, case, metric): label_of(Row(name, case, metric))
+        for name, workload in WORKLOADS.items()
+        for case in workload.cases
+        for metric in workload.metrics
+    }
+    assert len(set(labels.values())) == len(labels)
+    assert not [label for row, label in labels.items() if f"{WORKLOADS[row.workload].title}:" in label]
+    row = Row("features", "ListOffsets, latest, 1,000 partitions", "requests_per_s")
+    assert labels[row] == "ListOffsets, latest, 1,000 partitions, requests/s"
+
+
+def test_a_program_that_the_run_lacks_keeps_its_published_table_with_one_note(tmp_path, results):
+    (tmp_path / "docs").mkdir()
+    shutil.copy(ROOT / "README.md", tmp_path)
+    results.add(about={OURS: "1.0, installed by pip"})
+    results.add(workload="links", output="| Java, round trip of 50 ms | 7 s | never |\n| --- | --- | --- |")
+    results.add(workload="scrub", output="the first scrub")
+    results.add(workload="backup", output="the first backup")
+    publish(results, tmp_path)
+    assert OTHER_RUN not in (tmp_path / "docs" / "benchmarks.md").read_text()
+    results.remove(["links", "scrub", "backup"])
+    results.add(workload="scrub", output="the second scrub")
+    results.add(workload="backup", case="all", server=OURS, failed="exit status 1")
+    for version in ("2.0", "3.0"):
+        results.add(about={OURS: f"{version}, installed by pip"})
+        publish(results, tmp_path)
+        page = (tmp_path / "docs" / "benchmarks.md").read_text()
+        assert f"| 7 s | never |\n| --- | --- | --- |\n\n{OTHER_RUN}, with 1.0.\n\n## Scrub" in page
+        assert page.count(OTHER_RUN) == 1
+        assert "the second scrub" in page
+        assert "the first" not in page
+        assert "one run | 7 s | never |" in (tmp_path / "README.md").read_text()
+
+
+def test_a_compacted_log_must_have_exactly_the_latest_records():
+    history = compaction.history_of(1, [0, 1, 0])
+    first, *latest = [
+        offset.to_bytes(8) + batch[8:] for offset, batch in enumerate(history.passes[0].batches)
+    ]
+    compaction.verify(b"".join(latest), history)
+    for wrong in ([first, *latest], latest[1:], [first, latest[0], latest[2]]):
+        with pytest.raises(BenchmarkError, match="not the 3 latest"):
+            compaction.verify(b"".join(wrong), history)
+
+
+@pytest.mark.parametrize(
+    ("now", "outcomes"),
+    [
+        ([9] * 6, ["**slower**", "faster"]),
+        ([9] * 5 + [11], ["no clear change"] * 2),
+        ([9] * 5, ["no verdict"] * 2),
+    ],
+)
+def test_a_row_differs_from_the_release_only_if_its_whole_interval_does(results, now, outcomes):
+    for value in now:
+        for side, figure in (release_rates.CHECKOUT, value), (release_rates.RELEASE, 10):
+            figures = {"requests_per_s": figure, "request_cpu_us": figure}
+            results.add(workload="headline", case="Empty fetch", server=side, figures=figures)
+    assert [row[-1] for row in release_rates.workload_rows(results)[1:]] == outcomes
 
 
 def test_every_target_names_an_existing_workload_case_and_metric():
