@@ -51,7 +51,7 @@ class Workload:
     idle_runs: int = IDLE_RUNS
     starts_brokers: bool = False
     rounds: int | None = None
-    rounds_s: float = 13
+    rounds_s: float = 12
     round_factor: float = 1
     settings: dict[str, str] = field(default_factory=dict)
 

@@ -21,7 +21,7 @@ class Program:
 
     Attributes:
         installs: it takes `--python` and installs Barnabas itself. The others run the checkout.
-        runs_on_request: it takes minutes, and runs only if `--workloads` names it.
+        runs_on_request: to save time, it runs only if `--workloads` names it.
         options, quick_options: its arguments in a normal run, and with `--quick`.
     """
 
@@ -119,7 +119,7 @@ PROGRAMS = {
     "test-brokers": Program(
         title="Test brokers",
         module="benchmarks.testing_kit",
-        options="--brokers 300",
+        options="--rounds 9 --brokers 300",
         quick_options="--rounds 1 --brokers 10",
         method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
         " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
@@ -128,6 +128,7 @@ PROGRAMS = {
     "test-libraries": Program(
         title="Test libraries",
         module="benchmarks.testing_libraries",
+        runs_on_request=True,
         quick_options="--rounds 2",
         method="A Python, a Java, a Go and a Node.js process take turns to start a broker, each until the"
         " call returns. The first also starts the test server and its helper. Later is the median of 40.",
@@ -135,7 +136,7 @@ PROGRAMS = {
     "registry": Program(
         title="Schema registry",
         module="benchmarks.schema_registry",
-        options="--schemas 2000",
+        options="--rounds 9 --schemas 2000",
         quick_options="--rounds 1 --schemas 200",
         method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
         " looked up by id among 100 and among 2,000. Avro schemas of 33 KB are registered after a stored"

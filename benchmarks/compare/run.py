@@ -235,7 +235,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add(
         "--publish",
         action="store_true",
-        help="measure all workloads but links and scale; rewrite the published figures",
+        help="measure all but scale, links and test-libraries; rewrite the published figures",
     )
     add("--resume", type=Path, metavar="DIRECTORY", help="measure workloads again, into the run in DIRECTORY")
     add("--report", type=Path, help="only write the report for a results.jsonl")

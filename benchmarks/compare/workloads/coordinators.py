@@ -92,6 +92,6 @@ WORKLOAD = Workload(
         TRANSACTION_CASE,
         "Compact a small partition",
     ),
-    warm_up_s=90,
+    warm_up_s=80,
     idle_runs=IDLE_RUNS,
 )

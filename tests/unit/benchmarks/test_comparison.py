@@ -144,7 +144,7 @@ def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(
     assert "BenchmarkError: no broker" in report
     assert "exit status 1" in report
     wanted = parse(["--publish", "--resume", str(tmp_path)]).workloads
-    assert set(wanted) == (WORKLOADS | PROGRAMS).keys() - {"scale", "links"}
+    assert set(wanted) == (WORKLOADS | PROGRAMS).keys() - {"scale", "links", "test-libraries"}
     with pytest.raises(SystemExit, match="the run has Hardware: one, not another"):
         begin(results, wanted, {"Hardware": "another"})
     assert Results(results.path).failed_workloads() == ["java", "scrub"]
@@ -153,8 +153,8 @@ def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(
     assert Results(results.path).select("output") == ["kept"]
 
 
-def test_a_new_published_run_measures_every_workload_but_the_two_that_run_on_request():
-    wanted = [name for name in (*WORKLOADS, *PROGRAMS) if name not in ("scale", "links")]
+def test_a_new_published_run_measures_every_workload_but_those_that_run_on_request():
+    wanted = [name for name in (*WORKLOADS, *PROGRAMS) if name not in ("scale", "links", "test-libraries")]
     assert parse(["--publish", "--workloads=java"]).workloads == wanted
 
 
