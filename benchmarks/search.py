@@ -13,7 +13,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
-from benchmarks.tables import number, table
+from benchmarks.tables import number, paired_ratio, ratio_text, table
 from benchmarks.traffic import BenchmarkError
 from harness.broker import BarnabasBroker
 from harness.wire import Wire
@@ -59,11 +59,11 @@ def measure(broker: BarnabasBroker, codec: str, count: int, rounds: int) -> list
     scripts = shlex.join(ours), f"{shlex.join(kcat)} | grep '^{key} '"
     expected = subprocess.run(scripts[1], shell=True, check=True, stdout=subprocess.PIPE).stdout
     pairs = [[timed(script, expected) for script in scripts] for _ in range(rounds)]
-    ratios = sorted(ours_s / kcat_s for (ours_s, _), (kcat_s, _) in pairs)
+    seconds = [[pair[side][0] for pair in pairs] for side in (0, 1)]
     return [
         f"{count:,} records, {'uncompressed' if codec == 'none' else codec}",
-        *(number(statistics.median(pair[side][0] for pair in pairs)) for side in (0, 1)),
-        f"{statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})",
+        *(number(statistics.median(side)) for side in seconds),
+        ratio_text(paired_ratio(*seconds)),
         number(max(pair[0][1] for pair in pairs)),
     ]
 

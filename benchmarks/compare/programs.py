@@ -180,6 +180,15 @@ PROGRAMS = {
         " plain copy is `cp -a` and `sync -f`, which verify nothing. The pause is the longest round trip of a"
         " client that asks every 5 ms during the backup.",
     ),
+    "search": Program(
+        title="Finding a record",
+        module="benchmarks.search",
+        quick_options="--quick",
+        method="librdkafka writes values of 200 bytes to six partitions, each record with a key of its own."
+        " `barnabas consume --key` and `kcat | grep` then take turns to find one key, six times each, and must"
+        " print the same record. Each is timed from its launch, with the topic in the page cache. The smaller"
+        " topic shows whether memory grows with the topic.",
+    ),
     "console": Program(
         title="Web console",
         module="benchmarks.console",
