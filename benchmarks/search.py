@@ -1,7 +1,6 @@
 """Times finding one key with `barnabas consume --key`, beside `kcat | grep`."""
 
 import argparse
-import os
 import random
 import shlex
 import statistics
@@ -19,6 +18,11 @@ from harness.broker import BarnabasBroker
 from harness.wire import Wire
 
 PARTITIONS, VALUE_BYTES = 6, 200
+PRINT_PEAK_KIB = """
+import resource, subprocess, sys
+subprocess.run(sys.argv[1:], check=True, stdout=subprocess.DEVNULL)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+"""
 WORDS = ("order", "paid", "book", "lamp", "north", "south", "user", "total", "item", "shipped")
 
 
@@ -38,16 +42,18 @@ def fill(broker: BarnabasBroker, topic: str, codec: str, count: int) -> None:
     producer.flush()
 
 
-def timed(script: str, expected: bytes) -> tuple[float, float]:
-    """Return the seconds that a shell command takes, and the peak memory of its largest process in MB."""
+def timed(script: str, expected: bytes) -> float:
+    """Return the seconds that a shell command takes."""
     began_s = time.monotonic()
-    with subprocess.Popen(script, shell=True, stdout=subprocess.PIPE) as process:
-        assert process.stdout
-        output = process.stdout.read()
-        peak_kib = os.wait4(process.pid, 0)[2].ru_maxrss
+    output = subprocess.run(script, shell=True, check=True, stdout=subprocess.PIPE).stdout
     if output != expected:
         raise BenchmarkError(f"{script} printed {output[:100]!r}")
-    return time.monotonic() - began_s, peak_kib * 1024 / 1e6
+    return time.monotonic() - began_s
+
+
+def peak_memory_mb(command: list[str]) -> float:
+    """A small process starts the command, because a child's peak includes the memory of its parent."""
+    return int(subprocess.check_output([sys.executable, "-c", PRINT_PEAK_KIB, *command])) * 1024 / 1e6
 
 
 def measure(broker: BarnabasBroker, codec: str, count: int, rounds: int) -> list[str]:
@@ -59,12 +65,12 @@ def measure(broker: BarnabasBroker, codec: str, count: int, rounds: int) -> list
     scripts = shlex.join(ours), f"{shlex.join(kcat)} | grep '^{key} '"
     expected = subprocess.run(scripts[1], shell=True, check=True, stdout=subprocess.PIPE).stdout
     pairs = [[timed(script, expected) for script in scripts] for _ in range(rounds)]
-    seconds = [[pair[side][0] for pair in pairs] for side in (0, 1)]
+    seconds = [[pair[side] for pair in pairs] for side in (0, 1)]
     return [
         f"{count:,} records, {'uncompressed' if codec == 'none' else codec}",
         *(number(statistics.median(side)) for side in seconds),
         ratio_text(paired_ratio(*seconds)),
-        number(max(pair[0][1] for pair in pairs)),
+        number(peak_memory_mb(ours)),
     ]
 
 
