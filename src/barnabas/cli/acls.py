@@ -9,7 +9,15 @@ from typing import Any
 
 import click
 
-from barnabas.cli.options import Bootstrap, Command, bootstrap_option, connect, filter_option, output_option
+from barnabas.cli.options import (
+    Bootstrap,
+    Command,
+    UncheckedTopicName,
+    bootstrap_option,
+    connect,
+    filter_option,
+    output_option,
+)
 from barnabas.cli.output import Column, print_json, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.client import security
@@ -95,7 +103,13 @@ class _Selection:
 def _selection_options(decorated: Command) -> Command:
     options = [
         click.option("--user", multiple=True, metavar="NAME", help="A user, or * for all."),
-        click.option("--topic", multiple=True, metavar="NAME", help="A topic, or * for all."),
+        click.option(
+            "--topic",
+            type=UncheckedTopicName("*"),
+            multiple=True,
+            metavar="NAME",
+            help="A topic, or * for all.",
+        ),
         click.option("--group", multiple=True, metavar="NAME", help="A group, or * for all."),
         click.option("--transactional-id", multiple=True, metavar="ID", help="An id, or * for all."),
         click.option("--delegation-token", multiple=True, metavar="ID", help="A token's id, or * for all."),

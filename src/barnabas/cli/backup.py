@@ -14,7 +14,7 @@ from barnabas.backup.restoring import Restored, restore
 from barnabas.backup.source import BackupError
 from barnabas.backup.taking import Backup, back_up
 from barnabas.cli.doctor_command import silence_logging
-from barnabas.cli.options import output_option
+from barnabas.cli.options import Duration, output_option
 from barnabas.cli.output import counted, print_json, print_line, print_notice, print_warnings
 from barnabas.cli.progress import draw, size_text
 from barnabas.cli.root import CommandFailed
@@ -35,13 +35,19 @@ from barnabas.system.owners import parse_owner
     "--wait",
     "wait_s",
     metavar="SECONDS",
-    type=click.IntRange(min=0),
+    type=Duration("s", click.IntRange(min=0)),
     help="Wait this long for a running broker, and fail without one. A stopped one is then never locked.",
 )
 @click.option("--quiet", "-q", is_flag=True, help="No progress.")
 @output_option
 def command(
-    *, paths: tuple[str, ...], destination: str, separate: bool, wait_s: int | None, quiet: bool, output: str
+    *,
+    paths: tuple[str, ...],
+    destination: str,
+    separate: bool,
+    wait_s: float | None,
+    quiet: bool,
+    output: str,
 ) -> None:
     """Copy one moment of a standalone broker to a new data directory.
 

@@ -13,7 +13,15 @@ import click
 
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
-from barnabas.cli.options import Bootstrap, KeyValue, TopicName, bootstrap_option, connect, output_option
+from barnabas.cli.options import (
+    Bootstrap,
+    Duration,
+    KeyValue,
+    TopicName,
+    bootstrap_option,
+    connect,
+    output_option,
+)
 from barnabas.cli.output import (
     Cell,
     Column,
@@ -272,7 +280,7 @@ def _print_brokers(status: ClusterStatus) -> None:
 @click.option(
     "--wait",
     "wait_s",
-    type=click.FloatRange(0),
+    type=Duration("s", click.FloatRange(0)),
     default=600,
     show_default=True,
     metavar="SECONDS",

@@ -14,6 +14,7 @@ import click
 
 from barnabas.cli.options import (
     Bootstrap,
+    Duration,
     GroupName,
     Moment,
     ParamType,
@@ -158,7 +159,10 @@ class Start:
     help="Wait for new records, or stop at the current end offsets.  [default: --follow]",
 )
 @click.option(
-    "--idle-exit", type=click.FloatRange(0), metavar="SECONDS", help="Stop after this long without records."
+    "--idle-exit",
+    type=Duration("s", click.FloatRange(0)),
+    metavar="SECONDS",
+    help="Stop after this long without records.",
 )
 @click.option(
     "--template",

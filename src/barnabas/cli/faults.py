@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from barnabas.cli.options import bootstrap_option, connect, output_option
+from barnabas.cli.options import Duration, UncheckedTopicName, bootstrap_option, connect, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_table
 from barnabas.cli.root import CommandFailed
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
@@ -16,9 +16,11 @@ from barnabas.testing.faults import Faults, widen_existing
 from barnabas.testing.inspection import describe_rule
 from barnabas.testing.kinds import ACTIONS, REQUIRED, AddPartitions, FaultKind
 
-_SECONDS = click.Argument(["seconds"], type=float)
+_DURATION = Duration("s", click.FLOAT)
+_ARGUMENT_TYPES = {"seconds": _DURATION, "topic": UncheckedTopicName()}
+_SECONDS = click.Argument(["seconds"], type=_DURATION)
 _MATCH = (
-    click.Option(["--topic"], help="Only requests for this topic."),
+    click.Option(["--topic"], type=UncheckedTopicName(), help="Only requests for this topic."),
     click.Option(["--client-id"], help="Only requests from this client."),
     click.Option(["--group"], help="Only requests for this group."),
     click.Option(["--after"], type=int, help="Let this many matching requests pass first."),
@@ -35,7 +37,9 @@ def _parameters(kind: type[FaultKind]) -> list[click.Parameter]:
     own: list[click.Parameter] = [
         click.Option([f"--{one.name}", one.field], default=one.default, show_default=True, help=one.option)
         if one.option
-        else click.Argument([one.field], type=one.type, required=one.default is REQUIRED)
+        else click.Argument(
+            [one.field], type=_ARGUMENT_TYPES.get(one.name, one.type), required=one.default is REQUIRED
+        )
         for one in kind.arguments
     ]
     return own + [one for one in _MATCH if one.name in set(kind.filters) - {each.name for each in own}]

@@ -15,12 +15,14 @@ import click
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.options import (
     Bootstrap,
+    Duration,
     GroupName,
     Moment,
     ParamType,
     bootstrap_option,
     connect,
     output_option,
+    warn_of_illegal_topic,
 )
 from barnabas.cli.output import Column, print_json, print_line, print_table
 from barnabas.cli.root import CommandFailed
@@ -28,26 +30,6 @@ from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import TopicPartition
-
-_DURATION = re.compile(
-    r"P(?:(?P<days>\d+)D)?(?:T(?:(?P<hours>\d+)H)?(?:(?P<minutes>\d+)M)?(?:(?P<seconds>\d+(?:\.\d+)?)S)?)?"
-)
-_UNIT_MS = {"days": 86_400_000, "hours": 3_600_000, "minutes": 60_000, "seconds": 1000}
-
-
-class Duration(ParamType):
-    """An option type that parses an ISO 8601 duration, from days to seconds, into milliseconds."""
-
-    name = "duration"
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        if isinstance(value, int):
-            return value
-        found = _DURATION.fullmatch(value.upper())
-        parts = {} if found is None else {unit: text for unit, text in found.groupdict().items() if text}
-        if not parts:
-            self.fail(f"{value!r} is not an ISO 8601 duration such as PT90M or P1DT2H", param, ctx)
-        return round(sum(float(text) * _UNIT_MS[unit] for unit, text in parts.items()))
 
 
 class TopicPartitions(ParamType):
@@ -98,7 +80,7 @@ _topic_option = click.option(
     help="To the first record at or after TIME, by default in UTC.",
 )
 @click.option(
-    "--by-duration", type=Duration(), metavar="DURATION", help="To this long before now, such as PT1H."
+    "--by-duration", type=Duration(), metavar="DURATION", help="To this long before now, such as 1h or PT1H."
 )
 @click.option("--share", is_flag=True, help="If GROUP does not exist, create it as a share group.")
 @click.option("--execute", is_flag=True, help="Commit the offsets. The default is a dry run.")
@@ -195,7 +177,7 @@ def _changes(
         ends = admin.list_offsets(cluster, name, numbers, admin.LATEST)
         since: dict[int, int] = {}
         if strategy in ("to_datetime", "by_duration"):
-            moment = value if strategy == "to_datetime" else int(time.time() * 1000) - value
+            moment = value if strategy == "to_datetime" else max(0, int(time.time() * 1000) - value)
             since = admin.list_offsets(cluster, name, numbers, moment)
         for number in numbers:
             held = PartitionOffsets(
@@ -282,6 +264,8 @@ def delete_offsets(
     """
     if not topics:
         raise click.UsageError("--topic is needed")
+    for name, _ in topics:
+        warn_of_illegal_topic(name)
     with connect(bootstrap_server, timeout) as cluster:
         is_share = (info := _find(cluster, group)) is not None and info.kind == "share"
         if is_share and any(numbers for _, numbers in topics):

@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from barnabas.base.errors import ErrorCode
-from barnabas.cli.options import Bootstrap, bootstrap_option, connect, output_option
+from barnabas.cli.options import Bootstrap, bootstrap_option, connect, output_option, warn_of_illegal_topic
 from barnabas.cli.output import Cell, Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import log_dirs
@@ -137,6 +137,7 @@ def _partition(text: str) -> tuple[str, int]:
     topic, dash, number = text.rpartition("-")
     if not dash or not topic or not number.isascii() or not number.isdigit():
         raise click.BadParameter(f"{text!r} is not TOPIC-PARTITION")
+    warn_of_illegal_topic(topic)
     return topic, int(number)
 
 

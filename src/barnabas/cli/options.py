@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from barnabas import __version__
+from barnabas.base.time_text import UNIT_MS, parse_duration_ms
 from barnabas.cli.command_config import client_options, command_config_option
-from barnabas.cli.output import print_notice, warn_once
+from barnabas.cli.output import print_notice, print_warning, warn_once
 from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError, ConnectionLostError
 from barnabas.client.partitioner import PARTITIONERS
+from barnabas.metadata.topic_names import topic_name_problem
 
 # ParamType is generic only in newer releases of click, and only for type checkers.
 if TYPE_CHECKING:
@@ -67,6 +69,29 @@ class TopicName(ParamType):
         return [CompletionItem(name) for name in names if name.startswith(incomplete)]
 
 
+def warn_of_illegal_topic(name: str) -> None:
+    if problem := topic_name_problem(name):
+        print_warning(problem)
+
+
+class UncheckedTopicName(TopicName):
+    """A topic name that the command does not look up, so no error would explain an illegal one. It warns.
+
+    Args:
+        special: a text that is no topic name, but has a meaning for the option.
+    """
+
+    def __init__(self, special: str | None = None) -> None:
+        self._special = special
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        del param
+        is_completing = ctx is not None and ctx.resilient_parsing
+        if value and value != self._special and not is_completing:
+            warn_of_illegal_topic(value)
+        return value
+
+
 class GroupName(ParamType):
     """An option type for a group id, whose shell completion queries the broker."""
 
@@ -83,7 +108,7 @@ class GroupName(ParamType):
 
 
 class Moment(ParamType):
-    """An option type for a time, given as epoch milliseconds or in ISO 8601."""
+    """An option type for a time, given as epoch milliseconds, in ISO 8601, or as a duration before now."""
 
     name = "time"
 
@@ -96,6 +121,43 @@ class Moment(ParamType):
             return parse_time(value, (lambda _: None) if ctx and ctx.resilient_parsing else print_notice)
         except ValueError as error:
             self.fail(str(error), param, ctx)
+
+
+class Duration(ParamType):
+    """An option type for a duration such as 10m or PT10M, which it converts to a number of `unit`.
+
+    Args:
+        unit: a key of UNIT_MS.
+        number: the type of a bare number, which counts `unit`; None refuses one. Its range limits every form.
+    """
+
+    name = "duration"
+
+    def __init__(self, unit: str = "ms", number: ParamType | None = None) -> None:
+        self._unit_ms = UNIT_MS[unit]
+        self._number = number
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if self._number is not None and _is_number(value):
+            return self._number.convert(value, param, ctx)
+        if isinstance(value, int):
+            return value
+        try:
+            duration_ms = parse_duration_ms(value)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+        whole, rest_ms = divmod(duration_ms, self._unit_ms)
+        count = duration_ms / self._unit_ms if rest_ms else whole
+        if isinstance(limits := self._number, click.IntRange | click.FloatRange):
+            click.FloatRange(limits.min, limits.max, min_open=limits.min_open).convert(count, param, ctx)
+        return count
+
+
+def _is_number(value: Any) -> bool:
+    try:
+        return not math.isnan(float(value))
+    except ValueError:
+        return False
 
 
 def completing(ctx: click.Context, ask: Callable[[Cluster], list[str]]) -> list[str]:
@@ -125,7 +187,7 @@ def bootstrap_option(command: Command) -> Command:
     )(command)
     return click.option(
         "--timeout",
-        type=click.FloatRange(min=0.1),
+        type=Duration("s", click.FloatRange(min=0.1)),
         default=30.0,
         show_default=True,
         metavar="SECONDS",

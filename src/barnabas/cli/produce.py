@@ -15,6 +15,7 @@ import click
 
 from barnabas.cli.options import (
     Bootstrap,
+    Duration,
     KeyValue,
     ParamType,
     TopicName,
@@ -93,6 +94,12 @@ class Delivered:
     type=Escaped(),
     help="Split at exactly these bytes and change nothing else. Default: lines of text.",
 )
+@click.option(
+    "--key",
+    type=Escaped(),
+    metavar="TEXT",
+    help="A key for every record, with escapes such as \\xff. The input must then have no keys.",
+)
 @click.option("--key-separator", "-k", type=Escaped(), help="Lines are KEY SEPARATOR VALUE.")
 @click.option(
     "--headers-separator", type=Escaped(), help="Lines start with NAME:VALUE,NAME:VALUE and this separator."
@@ -132,7 +139,7 @@ class Delivered:
 )
 @click.option(
     "--linger",
-    type=click.FloatRange(0),
+    type=Duration("ms", click.FloatRange(0)),
     default=5.0,
     show_default=True,
     metavar="MS",
@@ -166,6 +173,7 @@ def command(
     output: str,
     repartition: bool = False,
     partitioner: str = "java",
+    key: bytes | None = None,
     **schema_options: Any,
 ) -> None:
     """Write records to TOPIC, from FILE or standard input.
@@ -173,6 +181,7 @@ def command(
     \b
     Examples:
       echo hello | barnabas produce greetings
+      echo tea | barnabas produce orders --key ann
       barnabas produce orders orders.csv --key-separator , --codec zstd
       barnabas produce images photo.jpg --input whole -H content-type=image/jpeg
       barnabas consume a --from-beginning --exit-at-end -o json |
@@ -182,6 +191,8 @@ def command(
     """
     if idempotent and _ACKS[acks] != -1:
         raise click.UsageError("--idempotent needs --acks all")
+    if key is not None and key_separator is not None:
+        raise click.UsageError("--key gives every record the same key, so it excludes --key-separator")
     separators = {"--key-separator": key_separator, "--headers-separator": headers_separator}
     _check_separators(input_format, {"--delimiter": delimiter, "--null": null, **separators})
     line_format = LineFormat(key_separator=key_separator, headers_separator=headers_separator, null=null)
@@ -202,12 +213,12 @@ def command(
         _check_partition(partition, producer.partitions)
         if input_format == "json":
             count = None if repartition or partition is not None else producer.partitions
-            records = _records(_pieces(file, None, linger), None, count, "line", encoder)
+            records = _records(_pieces(file, None, linger), None, count, "line", encoder, key=key)
         elif input_format == "lines":
             unit = "line" if delimiter is None else "record"
-            records = _records(_pieces(file, delimiter, linger), line_format, None, unit, encoder)
+            records = _records(_pieces(file, delimiter, linger), line_format, None, unit, encoder, key=key)
         else:
-            records = _records(iter([file.read()]), LineFormat(), None, "record", encoder)
+            records = _records(iter([file.read()]), LineFormat(), None, "record", encoder, key=key)
         try:
             _produce(producer, records, partition, fixed_headers, progress)
         finally:
@@ -285,6 +296,8 @@ def _records(
     partitions: int | None,
     unit: str,
     encoder: Encoder,
+    *,
+    key: bytes | None,
 ) -> Iterator[InputRecord | None]:
     """Parse pieces of input into records and yield them, and _PAUSE where the input pauses.
 
@@ -292,6 +305,7 @@ def _records(
         line_format: None for JSON lines.
         partitions: the topic's partition count; None ignores the partitions that the input names.
         unit: what an error message calls a piece.
+        key: the key of every record, or None to take keys from the input.
     """
     warn = warn_once()
     number = 1
@@ -301,18 +315,25 @@ def _records(
                 yield _PAUSE
                 continue
             if line_format is None and piece.strip():
-                yield encoder.encode(
-                    _with_partition(record_from_json(piece, warn, encoder.parts), partitions)
-                )
+                record = _with_partition(record_from_json(piece, warn, encoder.parts), partitions)
+                yield encoder.encode(_with_key(record, key))
             elif (
                 line_format is not None
                 and not line_format.is_blank(piece)
                 and (piece.strip() or not encoder.parts)
             ):
-                yield encoder.encode(line_format.parse(piece))
+                yield encoder.encode(_with_key(line_format.parse(piece), key))
             number += 1
     except InputError as error:
         raise CommandFailed(f"{unit} {number}: {error}") from error
+
+
+def _with_key(record: InputRecord, key: bytes | None) -> InputRecord:
+    if key is None:
+        return record
+    if record.key is not None:
+        raise InputError("the record has a key of its own; remove that, or leave out --key")
+    return replace(record, key=key)
 
 
 def _with_partition(record: InputRecord, partitions: int | None) -> InputRecord:

@@ -7,12 +7,13 @@ as null. `produce --input json` reads the output of `consume --output json` back
 import base64
 import binascii
 import json
+import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+from barnabas.base.time_text import parse_time_ms
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.protocol.message_json import bytes_to_json
 
@@ -117,24 +118,8 @@ def timestamp_text(timestamp_ms: int) -> str:
 
 
 def parse_time(text: str, warn: Callable[[str], None] = lambda _: None) -> int:
-    """Parse epoch milliseconds or an ISO 8601 time (UTC by default) into epoch milliseconds.
-
-    Raises:
-        ValueError: neither.
-    """
-    if text.lstrip("-").isdigit():
-        return int(text)
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        raise ValueError(f"{text!r} is neither milliseconds nor an ISO 8601 time") from None
-    if moment.tzinfo is None:
-        moment, local = moment.replace(tzinfo=UTC), ""
-        with suppress(OverflowError, OSError, ValueError):
-            if (here := moment.astimezone()).utcoffset():
-                local = f", which is {here.isoformat()} here"
-        warn(f"{text} has no zone, so it is read as UTC{local}")
-    return int(moment.timestamp() * 1000)
+    """Return what `parse_time_ms` gives at present."""
+    return parse_time_ms(text, time.time_ns() // 1_000_000, warn)
 
 
 def compile_template(template: str, null: bytes) -> Callable[[ConsumedRecord], bytes]:

@@ -14,6 +14,7 @@ from barnabas.cli.options import (
     Bootstrap,
     Moment,
     TopicName,
+    UncheckedTopicName,
     bootstrap_option,
     connect,
     letter_options,
@@ -60,7 +61,7 @@ _HINTS = {
 @selection_options
 @click.option(
     "--origin",
-    type=TopicName(),
+    type=UncheckedTopicName("?"),
     default="",
     help="Take only the letters from this topic, or with ? those that name none.",
 )

@@ -214,5 +214,8 @@ def root() -> None:
       barnabas consume orders --from-beginning --exit-at-end
       barnabas groups describe billing
 
+    Every option for a duration takes forms such as 90s, 10m, 1h30m and PT10M. An option for a TIME takes
+    them too, meaning that long ago, and also ISO 8601 or milliseconds since 1970.
+
     Completion: eval "$(_BARNABAS_COMPLETE=bash_source barnabas)" (or zsh_source, fish_source).
     """

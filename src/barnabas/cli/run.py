@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from barnabas.cli.exit_codes import EXIT_FAILURE
-from barnabas.cli.options import KeyValue
+from barnabas.cli.options import Duration, KeyValue
 from barnabas.cli.output import print_notice, print_warning, warn_once
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import run_in_foreground
@@ -174,7 +174,7 @@ _SPLIT_HINT = (
 )
 @click.option(
     "--explore-timeout",
-    type=click.FloatRange(0, 86_400, min_open=True),
+    type=Duration("s", click.FloatRange(0, 86_400, min_open=True)),
     default=60,
     show_default=True,
     metavar="SECONDS",

@@ -5,7 +5,15 @@ from typing import Any
 
 import click
 
-from barnabas.cli.options import Bootstrap, TopicName, bootstrap_option, connect, filter_option, output_option
+from barnabas.cli.options import (
+    Bootstrap,
+    Duration,
+    TopicName,
+    bootstrap_option,
+    connect,
+    filter_option,
+    output_option,
+)
 from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import transactions
@@ -104,7 +112,7 @@ def describe(names: tuple[str, ...], bootstrap_server: Bootstrap, timeout: float
     "--longer-than",
     "minutes",
     metavar="MINUTES",
-    type=click.IntRange(min=0),
+    type=Duration("m", click.IntRange(min=0)),
     default=15,
     show_default=True,
     help="Only transactions whose producer has been idle for this long.",
@@ -114,7 +122,7 @@ def describe(names: tuple[str, ...], bootstrap_server: Bootstrap, timeout: float
 def find_hanging(
     *,
     topics: tuple[str, ...],
-    minutes: int,
+    minutes: float,
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
@@ -136,7 +144,7 @@ def find_hanging(
             for topic in cluster.topics(list(topics) or None)
             for partition in topic.partitions
         ]
-        found = transactions.hanging_transactions(cluster, partitions, minutes * MINUTE_MS)
+        found = transactions.hanging_transactions(cluster, partitions, round(minutes * MINUTE_MS))
         visibility = Visibility(cluster)
         if found and (doubts := visibility.transactions()):
             # Not listed, since aborting a transaction that is only slow would tear it apart.

@@ -59,5 +59,7 @@ def _topic_obstacle(cluster: Cluster, name: str) -> str | None:
     except BrokerError as error:
         if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return f"there is no topic {name!r}"
+        if error.code == ErrorCode.INVALID_TOPIC_EXCEPTION:
+            raise
         return str(error)  # even an ACL may be about to be created
     return f"a partition of {name!r} has no leader" if any(one.leader < 0 for one in partitions) else None

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any
 
 from barnabas.client.cluster import Cluster, PartitionInfo
-from barnabas.client.errors import BrokerError, ConnectionLostError
+from barnabas.client.errors import BrokerError, ConnectionLostError, topic_error
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.resources import Operation
@@ -69,7 +69,7 @@ def delete_topic(cluster: Cluster, name: str) -> None:
     def check(response: Any) -> None:
         for result in response.responses:
             if result.error_code:
-                raise BrokerError(result.error_code, f"topic {name}", result.error_message)
+                raise topic_error(result.error_code, name, result.error_message)
 
     by_state = cluster.connection(cluster.controller()).version_of(ApiKey.DELETE_TOPICS) >= _DELETE_BY_STATE
     request = messages.DeleteTopicsRequest(timeout_ms=int(cluster.timeout_s * 1000))
@@ -91,7 +91,7 @@ def create_partitions(cluster: Cluster, name: str, count: int, *, validate_only:
     def check(response: Any) -> None:
         for result in response.results:
             if result.error_code:
-                raise BrokerError(result.error_code, f"topic {name}", result.error_message)
+                raise topic_error(result.error_code, name, result.error_message)
 
     request = messages.CreatePartitionsRequest(
         topics=[

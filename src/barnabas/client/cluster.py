@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from barnabas.base.errors import ErrorCode
 from barnabas.base.retries import next_backoff
 from barnabas.client.connection import Connection
-from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
+from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, topic_error
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.client_config import ClientSecurity
@@ -281,7 +281,7 @@ class Cluster:
         for entry in response.topics:
             if entry.error_code:
                 soon = True if create and entry.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None
-                raise BrokerError(entry.error_code, f"topic {entry.name}", retriable=soon)
+                raise topic_error(entry.error_code, entry.name, retriable=soon)
             self._topics[entry.name] = topic_info_of(entry)
 
     def _any_connection(self) -> Connection:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from barnabas.base.errors import ErrorCode
+from barnabas.metadata.topic_names import topic_name_problem
 
 RETRIABLE = frozenset(
     {
@@ -108,6 +109,15 @@ class BrokerError(ClientError):
         text = f"{subject}: {error_name(code)}"
         words = message or _DEFAULT_MESSAGES.get(code)
         super().__init__(f"{text} ({words})" if words else text)
+
+
+def topic_error(
+    code: int, name: str, message: str | None = None, *, retriable: bool | None = None
+) -> BrokerError:
+    """Return a broker's error for a topic. It says what is wrong with the name, if that is illegal."""
+    if code in (ErrorCode.INVALID_TOPIC_EXCEPTION, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
+        message = topic_name_problem(name) or message
+    return BrokerError(code, f"topic {name}", message, retriable=retriable)
 
 
 def error_name(code: int) -> str:

@@ -6,9 +6,9 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Final
 
-SETTING: Final = "group.max.delay"
+from barnabas.base.time_text import parse_duration_ms
 
-_UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+SETTING: Final = "group.max.delay"
 
 
 def parse_delay(text: str) -> float:
@@ -16,10 +16,10 @@ def parse_delay(text: str) -> float:
     text = text.strip().lower()
     if text == "never":
         return math.inf
-    found = re.fullmatch(r"([0-9]{1,9}) ?([smhd])", text)
+    found = re.fullmatch(r"([0-9]{1,9}) ?[smhd]", text)
     if found is None or not int(found[1]):
         raise ValueError(f"{text!r} is not a delay such as 90s, 5m, 26h or 2d, or never")
-    return int(found[1]) * _UNITS_MS[found[2]]
+    return parse_duration_ms(text)
 
 
 def _parse_entry(entry: str) -> tuple[str, float]:

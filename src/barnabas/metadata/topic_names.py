@@ -13,8 +13,8 @@ TOPIC_NAME_LENGTH_MAX: Final = 249
 _LEGAL: Final = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")
 
 
-def validate_topic_name(name: str) -> None:
-    """Raise ApiError (INVALID_TOPIC_EXCEPTION) if a topic name is illegal."""
+def topic_name_problem(name: str) -> str | None:
+    """Return the message that says why a topic name is illegal, or None for a legal one."""
     if not name:
         why = "the empty string is not allowed"
     elif name in (".", ".."):
@@ -24,8 +24,14 @@ def validate_topic_name(name: str) -> None:
     elif not _LEGAL.issuperset(name):
         why = f"'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     else:
-        return
-    raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic name is invalid: {why}")
+        return None
+    return f"Topic name is invalid: {why}"
+
+
+def validate_topic_name(name: str) -> None:
+    """Raise ApiError (INVALID_TOPIC_EXCEPTION) if a topic name is illegal."""
+    if problem := topic_name_problem(name):
+        raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
 
 
 def require_other_letters(name: str, by_lower_case: Mapping[str, str]) -> None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import sys
 import threading
+from argparse import ArgumentTypeError
 from collections.abc import Generator, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -15,6 +17,17 @@ from barnabas import testing
 _FRESH: Final = frozenset(("kafka_broker", "kafka_cluster"))
 _FIXTURES: Final = _FRESH | {"kafka_session_broker"}
 _REPORT_LEAD_S_MAX: Final = 10
+
+
+def _seconds(text: str) -> float:
+    from barnabas.base.time_text import parse_duration_ms  # noqa: PLC0415
+
+    with suppress(ValueError):
+        return float(text)
+    try:
+        return parse_duration_ms(text) / 1000
+    except ValueError as error:
+        raise ArgumentTypeError(str(error)) from None
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -33,7 +46,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--kafka-explore-budget", type=int, metavar="N", help="planned runs per test (default: 50)")
     add(
         "--kafka-explore-timeout",
-        type=float,
+        type=_seconds,
         metavar="SECONDS",
         help="a rerun fails after this long plus twice the time of the first run (default: 60)",
     )

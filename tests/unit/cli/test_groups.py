@@ -55,7 +55,7 @@ def test_iso_8601_durations_are_converted_to_milliseconds(text: str, ms: int) ->
     assert Duration().convert(text, None, None) == ms
 
 
-@pytest.mark.parametrize("text", ["", "P", "PT", "1H", "PT1", "P1Y", "-PT1H"])
+@pytest.mark.parametrize("text", ["", "P", "PT", "1", "PT1", "P1Y", "-PT1H"])
 def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(BadParameter):
         Duration().convert(text, None, None)

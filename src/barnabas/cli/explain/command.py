@@ -15,7 +15,14 @@ from barnabas.cli.explain.group import explain_group
 from barnabas.cli.explain.output import print_explanation
 from barnabas.cli.explain.share import explain_share
 from barnabas.cli.explain.source import explain_directory, explain_running, list_sessions
-from barnabas.cli.options import Bootstrap, BootstrapServers, ParamType, TopicName, output_option
+from barnabas.cli.options import (
+    Bootstrap,
+    BootstrapServers,
+    Duration,
+    ParamType,
+    UncheckedTopicName,
+    output_option,
+)
 from barnabas.cli.output import Column, print_json, print_table
 from barnabas.cli.serve_options import ServeOptions
 
@@ -56,8 +63,8 @@ def _request_options(decorated: Callable[..., Any]) -> Callable[..., Any]:
                      help="Size limit for this partition."),
         click.option("--min-bytes", type=int, default=1, show_default=True,
                      help="Wait until this many bytes are available."),
-        click.option("--max-wait-ms", type=int, default=500, show_default=True,
-                     help="The longest time to wait for --min-bytes."),
+        click.option("--max-wait-ms", type=Duration("ms", click.INT), metavar="MS", default=500,
+                     show_default=True, help="The longest time to wait for --min-bytes."),
         click.option("--leader-epoch", type=int, default=-1, help="The client's current leader epoch."),
         click.option("--last-fetched-epoch", type=int, default=-1,
                      help="The leader epoch of the last fetched record, as followers send it."),
@@ -76,7 +83,7 @@ def _request_options(decorated: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @command.command("fetch")
-@click.argument("topic", type=TopicName())
+@click.argument("topic", type=UncheckedTopicName())
 @click.argument("partition", type=click.IntRange(min=0))
 @click.argument("offset", type=int)
 @_request_options

@@ -1,6 +1,7 @@
 """`barnabas explain group`: why a group makes no progress."""
 
 import difflib
+import math
 import shlex
 import threading
 import time
@@ -11,7 +12,7 @@ from typing import Any
 import click
 
 from barnabas.cli.group_status import check_option, exit_by
-from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, output_option
+from barnabas.cli.options import Bootstrap, Duration, GroupName, bootstrap_option, connect, output_option
 from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import groups
@@ -19,7 +20,6 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.replication import cut_off_notice
 from barnabas.client.visibility import Visibility
-from barnabas.config.group_delays import parse_delay
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Cause, Diagnosis, Status, duration, some
@@ -31,6 +31,7 @@ from barnabas.diagnosis.verdict import diagnose
 _DEADLINE_S = 13.0
 _REQUEST_TIMEOUT_S = 3.0
 _INTERVAL_S = 0.5
+_UP_TO_A_DAY = Duration("s", click.IntRange(0, 86_400))
 
 
 class _Watch(threading.Thread):
@@ -75,21 +76,25 @@ class _Watch(threading.Thread):
             evidence = self.evidence = collector.collect(self._group_id, evidence)
 
 
-def _delay_ms(_context: click.Context, _parameter: click.Parameter, text: str | None) -> float | None:
-    try:
-        return None if text is None else parse_delay(text)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
+def _delay_ms(context: click.Context, parameter: click.Parameter, text: str | None) -> float | None:
+    if text is None:
+        return None
+    if text.strip().lower() == "never":
+        return math.inf
+    delay_ms: int = Duration().convert(text, parameter, context)
+    if not delay_ms:
+        raise click.BadParameter("the delay must be more than zero")
+    return delay_ms
 
 
 @click.command("group")
 @click.argument("group", type=GroupName(), required=False)
 @click.option(
-    "--min-duration", type=click.IntRange(0, 86_400), default=MIN_DURATION_MS // 1000, show_default=True,
+    "--min-duration", type=_UP_TO_A_DAY, default=MIN_DURATION_MS // 1000, show_default=True,
     metavar="SECONDS", help="Report what has lasted this long. 0 explains every waiting record at once.",
 )  # fmt: skip
 @click.option(
-    "--watch", "watch_s", type=click.IntRange(0, 86_400), metavar="SECONDS",
+    "--watch", "watch_s", type=_UP_TO_A_DAY, metavar="SECONDS",
     help="Observe the group for this long first.  [default: 10 if the broker's history is out of reach]",
 )  # fmt: skip
 @click.option(
@@ -102,11 +107,11 @@ def _delay_ms(_context: click.Context, _parameter: click.Parameter, text: str | 
 def explain_group(
     *,
     group: str | None,
-    min_duration: int,
+    min_duration: float,
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
-    watch_s: int | None = None,
+    watch_s: float | None = None,
     max_delay_ms: float | None = None,
     check: bool = False,
 ) -> None:
@@ -127,12 +132,12 @@ def explain_group(
     """
     cluster = connect(bootstrap_server, min(timeout, _DEADLINE_S - _REQUEST_TIMEOUT_S))
     cluster.timeout_s = min(timeout, _REQUEST_TIMEOUT_S)
-    watch_ms = min(WATCH_MS, min_duration * 1000) if watch_s is None else watch_s * 1000
+    watch_ms = round(min(WATCH_MS, min_duration * 1000) if watch_s is None else watch_s * 1000)
 
     def judge(evidence: Evidence) -> Diagnosis:
         if max_delay_ms is not None:
             evidence.max_delay_ms = max_delay_ms
-        return diagnose(evidence, min_duration * 1000)
+        return diagnose(evidence, round(min_duration * 1000))
 
     statuses: Sequence[Status | None]
     if group is None:
@@ -199,11 +204,11 @@ def _as_json(evidence: Evidence, diagnosis: Diagnosis, unseen: Sequence[str]) ->
 def _explain(
     group: str,
     watch: _Watch,
-    watch_s: int | None,
+    watch_s: float | None,
     judge: Callable[[Evidence], Diagnosis],
     *,
     output: str,
-    min_duration: int,
+    min_duration: float,
 ) -> Status:
     watch.start()
     watch.join(_DEADLINE_S)

@@ -7,7 +7,13 @@ import click
 
 from barnabas.cli.command_config import command_config_option
 from barnabas.cli.explain.source import share_state
-from barnabas.cli.options import Bootstrap, BootstrapServers, GroupName, TopicName, output_option
+from barnabas.cli.options import (
+    Bootstrap,
+    BootstrapServers,
+    GroupName,
+    UncheckedTopicName,
+    output_option,
+)
 from barnabas.cli.output import Cell, Column, print_json, print_line, print_table, print_warnings
 
 _COLUMNS = [Column(heading=name) for name in ("Offsets", "State", "Deliveries", "Member", "Locked until")]
@@ -15,7 +21,7 @@ _COLUMNS = [Column(heading=name) for name in ("Offsets", "State", "Deliveries", 
 
 @click.command("share")
 @click.argument("group", type=GroupName())
-@click.argument("topic", type=TopicName())
+@click.argument("topic", type=UncheckedTopicName())
 @click.argument("partition", type=click.IntRange(min=0))
 @click.argument("offset", type=click.IntRange(min=0), required=False)
 @click.option(

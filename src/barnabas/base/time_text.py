@@ -1,0 +1,72 @@
+"""Times and durations as users type them, on the command line and in the console."""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from fractions import Fraction
+from typing import Final
+
+UNIT_MS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
+MS_MAX: Final = 2**63 - 1
+
+_NUMBER: Final = r"\d{1,30}(?:\.\d{1,30})?"
+_SHORT: Final = re.compile("".join(rf"(?:(?P<{unit}>{_NUMBER}) ?{unit} ?)?" for unit in UNIT_MS))
+_ISO_8601: Final = re.compile(
+    rf"p(?:(?P<d>{_NUMBER})d)?(?:t(?:(?P<h>{_NUMBER})h)?(?:(?P<m>{_NUMBER})m)?(?:(?P<s>{_NUMBER})s)?)?"
+)
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def _duration_ms(text: str) -> int | None:
+    text = text.strip().lower()
+    found = _SHORT.fullmatch(text) or _ISO_8601.fullmatch(text)
+    if found is None or not any(found.groups()):
+        return None
+    return round(sum(Fraction(count) * UNIT_MS[unit] for unit, count in found.groupdict().items() if count))
+
+
+def parse_duration_ms(text: str) -> int:
+    """Parse a duration such as `10m`, `1h30m` or `PT10M`, to the nearest millisecond.
+
+    Raises:
+        ValueError: another form, such as a number without a unit, or more than MS_MAX.
+    """
+    duration_ms = _duration_ms(text)
+    if duration_ms is None:
+        raise ValueError(f"{text!r} is not a duration such as 500ms, 90s, 10m, 1h30m, 2d or PT10M")
+    if duration_ms > MS_MAX:
+        raise ValueError(f"{text!r} is too long a duration")
+    return duration_ms
+
+
+def parse_time_ms(text: str, now_ms: int, warn: Callable[[str], None] = lambda _: None) -> int:
+    """Parse epoch milliseconds, an ISO 8601 time (UTC by default), or a duration that means so long ago.
+
+    A date or a duration that reaches before 1970 gives 0, because ListOffsets gives negative timestamps
+    special meanings.
+
+    Raises:
+        ValueError: none of these.
+    """
+    text = text.strip()
+    if re.fullmatch(r"-?\d{1,30}", text):
+        if abs(int(text)) > MS_MAX:
+            raise ValueError(f"{text} is too large for milliseconds since 1970")
+        return int(text)
+    if (ago_ms := _duration_ms(text)) is not None:
+        return max(0, now_ms - ago_ms)
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        raise ValueError(
+            f"{text!r} is not a time such as 2026-01-31T14:30, a duration before now such as 10m or PT10M, "
+            "or milliseconds since 1970"
+        ) from None
+    if moment.tzinfo is None:
+        moment, local = moment.replace(tzinfo=UTC), ""
+        with suppress(OverflowError, OSError, ValueError):
+            if (here := moment.astimezone()).utcoffset():
+                local = f", which is {here.isoformat()} here"
+        warn(f"{text} has no zone, so it is read as UTC{local}")
+    return max(0, (moment - _EPOCH) // timedelta(milliseconds=1))
