@@ -4,6 +4,8 @@ import re
 
 import pytest
 
+from barnabas.client.cluster import Cluster
+from barnabas.client.groups import commit_offsets
 from barnabas.security.sasl.client import Credentials
 from barnabas.testing import KafkaBroker
 from barnabas.web.console.access import SESSION_S, Sessions
@@ -84,6 +86,44 @@ def test_pages_and_forms_enforce_the_users_acls_and_reveal_no_denied_topic(broke
     assert found == status
     assert ("payroll-value" if "payroll" in path else "payroll") not in text
     assert (str(broker.data_dir) in text) == (user == "admin")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("path", "form", "operation"),
+    [
+        ("/configs-change", {"name": "retention.ms", "value": "987654321"}, "alter_configs"),
+        ("/topic-add-partitions", {"partitions": 2}, "alter"),
+    ],
+)
+def test_altering_a_topic_needs_its_acl_and_the_consoles_origin(broker, path, form, operation):
+    def is_altered():
+        shown = admin(f"/configs?topic={operation}")[1] + admin(f"/topic?topic={operation}")[1]
+        return "987654321" in shown or "partition=1" in shown
+
+    admin, reader = (logged_in(broker.url, user) for user in ("admin", "reader"))
+    path += f"?topic={operation}"
+    with Wire(broker.port, 60) as wire:
+        wire.make_topic(operation)
+        security.add_acls(
+            wire, *(f"reader allow {one} topic {operation}" for one in ("read", "describe_configs"))
+        )
+        assert reader(path, form)[0] == 403
+        assert [admin(path, form, Origin=origin)[0] for origin in ("", "http://other.test")] == [403, 403]
+        assert not is_altered()
+        security.add_acls(wire, f"reader allow {operation} topic {operation}")
+    assert reader(path, form)[0] == 303
+    assert is_altered()
+
+
+@pytest.mark.extended
+def test_the_topic_page_hides_groups_that_the_user_may_not_describe(broker):
+    with Cluster([(broker.host, broker.port)]) as cluster:
+        commit_offsets(cluster, "auditors", {("open", 0): 0})
+    assert "auditors" in logged_in(broker.url, "admin")("/topic?topic=open")[1]
+    text = logged_in(broker.url, "reader")("/topic?topic=open")[1]
+    assert "auditors" not in text
+    assert "ACLs may hide groups" in text
 
 
 def test_parked_fetches_hide_topics_that_the_user_may_not_describe(broker):

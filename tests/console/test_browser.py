@@ -18,6 +18,7 @@ from barnabas.client.groups import commit_offsets
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.client.share_groups import reset_share_offsets
 from barnabas.testing import KafkaBroker
+from barnabas.web.console.records import SCAN_RECORDS_MAX
 from barnabas.web.console.visit import url
 from harness import security, toolchain
 from harness.console import Visitor, axe_source, console_broker, open_browser
@@ -167,6 +168,66 @@ def test_the_console_creates_a_topic_produces_and_tails_records_with_markup_and_
     follow(page, "link", "Records")
     submit(page, "Show", key=MARKUP, format="hex")
     expect(column(page, "Records", 4)).to_have_text([data.hex(" ")])
+
+
+def test_the_topic_page_shows_readers_alters_the_topic_and_finds_a_record(page, broker):
+    with Wire(broker.port, TIMEOUT_S) as wire, Cluster([(broker.host, broker.port)]) as cluster:
+        wire.make_topic("orders", 2)
+        commit_offsets(cluster, "billing", {("orders", 0): 1, ("orders", 1): 6})
+    producer = client(Producer, broker)
+    for number in range(12):
+        headers = [("source", "web"), ("trace-id", f"4bf92f{number:02}")]
+        if number == 10:
+            headers = [(MARKUP, MARKUP), ("retry", None), ("note", "x" * 500), ("region", "eu"), *headers]
+        value = json.dumps({"order": number, "item": "tea"})
+        producer.produce("orders", value, f"user-{number % 5}", partition=number % 2, headers=headers)
+    assert producer.flush(TIMEOUT_S) == 0
+    with closing(client(Consumer, broker, group_id="shipping", enable_auto_commit=False)) as member:
+        member.subscribe(["orders"])
+        wait_until(lambda: member.poll(0.05) or member.assignment(), "an assignment", TIMEOUT_S)
+        page.goto("/topic?topic=orders&groups_sort=group_id")
+        expect(column(page, "Reading groups", 1)).to_have_text(["billing", "shipping"])
+        expect(column(page, "Reading groups", 2)).to_have_text([re.compile("stuck|unknown|healthy")] * 2)
+        expect(column(page, "Reading groups", 6)).to_have_text(["5", "–"])
+        expect(card(page, "Offsets held").locator(".figure")).to_have_text("12")
+        audit(page, "topic")
+
+    follow(page, "link", "Add partitions…")
+    audit(page, "add-partitions")
+    submit(page, "Add partitions", partitions="3")
+    expect(column(page, "Partitions", 1)).to_have_text(["0", "1", "2"])
+
+    follow(page, "link", "Configs")
+    follow(page, "link", "Change retention.ms")
+    expect(page.get_by_label("Value")).to_have_value(re.compile(r"-?\d+"))
+    audit(page, "change-config")
+    submit(page, "Set value", value=MARKUP)
+    expect(page.get_by_role("alert")).to_contain_text("INVALID_CONFIG")
+    expect(page.get_by_label("Value")).to_have_value(MARKUP)
+    submit(page, "Set value", value="987654321")
+    expect(column(page, "Configs", 2).first).to_have_text("987654321")
+    audit(page, "changed-config")
+    follow(page, "link", "Change retention.ms")
+    submit(page, "Use the default")
+    expect(card(page, "Configs")).not_to_contain_text("987654321")
+
+    follow(page, "link", "Records")
+    submit(page, "Show", at="4", partition="0")
+    expect(column(page, "Records", 2)).to_have_text(["4", "5"])
+    expect(column(page, "Records", 6)).to_contain_text(["trace-id=4bf92f08", "and 2 more"])
+    audit(page, "record-headers")
+    submit(page, "Show", at="10m", partition="", header="trace-id=4bf92f10")
+    expect(column(page, "Records", 6)).to_contain_text(["trace-id=4bf92f10"])
+    expect(page.locator("#searched")).to_have_text("Read 12 records, of which 1 matched.")
+
+    with Wire(broker.port, TIMEOUT_S) as wire:
+        for values in ([b"coffee"], [b""] * SCAN_RECORDS_MAX, [b"more coffee"]):
+            assert wire.produce_values("orders", values, 2) == 0
+    submit(page, "Show", at="0", partition="2", header="", value="coffee")
+    expect(page.locator("#searched")).to_contain_text("cut the search short")
+    audit(page, "search-cut-short")
+    follow(page, "link", "Continue the search")
+    expect(column(page, "Records", 5)).to_have_text(["more coffee"])
 
 
 def test_the_fetches_page_shows_what_a_parked_fetch_waits_for(page, broker):

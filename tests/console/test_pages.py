@@ -1,10 +1,12 @@
 """What the console's pages contain, over HTTP."""
 
 import html
+import itertools
 import json
 import random
 import re
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 from confluent_kafka import Producer
@@ -13,13 +15,15 @@ from hypothesis import strategies as st
 
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
+from barnabas.client.purge import purge
 from barnabas.client.share_groups import reset_share_offsets
 from barnabas.protocol import messages as m
 from barnabas.testing import KafkaCluster
+from barnabas.web.console import records
 from barnabas.web.console.app import FORM_BYTES_MAX, PAGES
 from barnabas.web.console.formats import payload
 from barnabas.web.console.records import SCAN_RECORDS_MAX
-from barnabas.web.console.visit import url
+from barnabas.web.console.visit import Console, Visit, url
 from harness import share, streams, tiered
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until
@@ -28,7 +32,10 @@ from harness.wire import Wire, fetch_request
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
-    """Record N of topic `t` has the value vN, the key k(N % 7) and the time N seconds."""
+    """Record N of topic `t` has the value vN, the key k(N % 7) and the time N seconds.
+
+    Its header `trace` is a=(N % 4), and every tenth record has the null header `tenth`.
+    """
     directory = tmp_path_factory.mktemp("pages")
     overrides = tiered.PROMPT | {
         "request.log.file": str(directory / "requests"),  # it wraps the callback of a parked fetch
@@ -46,7 +53,8 @@ def broker(tmp_path_factory):
             {"bootstrap.servers": running.bootstrap, "compression.type": "zstd", "enable.idempotence": True}
         )
         for n in range(1, 301):
-            producer.produce("t", f"v{n}", f"k{n % 7}", partition=n % 3, timestamp=n * 1000)
+            headers = [("trace", f"a={n % 4}")] + ([] if n % 10 else [("tenth", None)])
+            producer.produce("t", f"v{n}", f"k{n % 7}", partition=n % 3, timestamp=n * 1000, headers=headers)
         assert producer.flush(60) == 0
         yield running
 
@@ -78,6 +86,19 @@ def pages(get, path):
         ("position=time&at=1970-01-01T05:04%2B05:00", range(240, 301)),
         ("position=time&at=1969-12-31+23:59:59.999", range(1, 301)),
         ("position=time&at=299500", [300]),
+        ("position=latest&at=90&partition=1", range(271, 301, 3)),
+        ("position=earliest&at=1970-01-01+00:04", range(240, 301)),
+        ("at=10m", []),
+        ("at=P99999D", range(1, 301)),
+        ("before=PT10M", range(300, 0, -1)),
+        ("before=1970-01-01+00:01", range(59, 0, -1)),
+        ("at=10&before=40&partition=1", range(31, 121, 3)),
+        ("at=40&before=10", []),
+        ("header=tenth", range(300, 0, -10)),
+        ("header=trace%3Da%3D1", range(297, 0, -4)),
+        ("header=trace%3Da", []),
+        ("header=tenth%3D", []),
+        ("header=tenth&key=0&value=v2", [280, 210]),
     ],
 )
 def test_paging_shows_each_record_once_and_in_order(get, query, numbers):
@@ -91,6 +112,72 @@ def test_a_long_search_continues_on_the_next_page(broker, get):
         assert wire.produce_values("long", [b""] * SCAN_RECORDS_MAX) == 0
     assert get("/produce?topic=long", {"key": "6b", "value": "76 31", "format": "hex"})[0] == 303
     assert list(pages(get, "/records?topic=long&position=earliest&key=k")) == [[], [1]]
+
+
+def words(text):
+    return " ".join(html.unescape(re.sub("<.*?>", " ", text)).split())
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("position", ["earliest", "latest"])
+def test_a_search_that_is_cut_short_says_so_although_it_has_matches(broker, get, position):
+    topic = f"cut-{position}"
+    with Wire(broker.port, 60) as wire:
+        wire.make_topic(topic)
+        for values in ([b"v1"], [b""] * 2 * SCAN_RECORDS_MAX, [b"v2"]):
+            assert wire.produce_values(topic, values) == 0
+    path = url("/records", topic=topic, position=position, value="v")
+    shown, read = [], 0
+    while path:
+        text = get(path)[1]
+        path = html.unescape("".join(re.findall(r'href="([^"]*)">Continue the search', text)))
+        assert ("cut the search short" in text) == bool(path)
+        counts = re.search(r"Read ([\d,]+) records?, of which (\d+) matched", words(text))
+        shown.append(re.findall(r"<pre>v(\d)</pre>", text))
+        assert int(counts[2]) == len(shown[-1])
+        read += int(counts[1].replace(",", ""))
+    assert [shown[0], shown[-1]] == ([["1"], ["2"]] if position == "earliest" else [["2"], ["1"]])
+    assert read == 2 * SCAN_RECORDS_MAX + 2
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("position", ["earliest", "latest"])
+def test_a_search_that_runs_out_of_time_keeps_its_matches_and_loses_none(broker, monkeypatch, position):
+    # Each look at the clock takes a quarter of a second, so a page has time for about 60 records.
+    monkeypatch.setattr(records, "time", SimpleNamespace(monotonic=itertools.count(0, 0.25).__next__))
+    target = SimpleNamespace(host=broker.host, port=broker.port, protobuf_messages={})
+    query, shown, cut = {"topic": "t", "position": position, "key": "k0"}, [], []
+    while query.get("cursor") != "":
+        with Cluster([(broker.host, broker.port)]) as cluster:
+            monkeypatch.setattr("barnabas.web.console.visit.UserCluster", lambda *_, own=cluster: own)
+            page = records.records(Visit(Console(target, "", None), "/records", query, ""))
+        shown += [row["timestamp_ms"] // 1000 for row in page["records"]]
+        cut.append(page["is_cut_short"])
+        query["cursor"] = page["cursor"]
+    assert sorted(shown) == list(range(7, 301, 7))
+    assert (cut[0], cut[-1]) == (True, False)
+
+
+@pytest.mark.extended
+def test_the_next_page_keeps_the_time_that_a_duration_meant(get):
+    text = get("/records?topic=t&before=10m")[1]
+    assert re.search(r'rel="next" href="[^"]*before=\d{4}-\d\d-\d\d', text)
+
+
+@pytest.mark.extended
+def test_the_topic_page_counts_offsets_and_lists_only_its_own_groups(broker, get):
+    with Wire(broker.port, 60) as wire, Cluster([(broker.host, broker.port)]) as cluster:
+        wire.make_topic("read", 30)
+        assert [wire.produce_values("read", [b"x"] * 10, number) for number in (0, 29)] == [0, 0]
+        commit_offsets(cluster, "both", {("read", 0): 3, ("read", 29): 9, ("t", 0): 0})
+        commit_offsets(cluster, "other", {("t", 0): 0})
+        reset_share_offsets(cluster, "sharing", {("read", 0): 6})
+        purge(cluster, "read", cluster.topic("read").topic_id, "read", {0: 2})
+    text = words(get("/topic?topic=read")[1])
+    assert "Offsets held 18 " in text
+    assert re.search(r" both (stuck|unknown|healthy|behind) [\w ]*?classic Empty 8 ", text)
+    assert re.search(r" sharing [\w ]*?share Empty 4 ", text)
+    assert " other " not in text
 
 
 def test_parked_fetches_are_paged_and_filtered(broker, get):
@@ -174,7 +261,21 @@ def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records
         ("/topic?topic=missing", None, 404, "missing"),
         ("/group?group=missing", None, 404, "missing"),
         ("/records?topic=t&partition=3", None, 400, "there is no 3"),
-        ("/records?topic=t&at=5", None, 400, "Choose Offset or Time"),
+        ("/reset?group=g&at=5", None, 400, "Choose Offset or Time"),
+        ("/records?topic=t&at=-5", None, 400, "The offset must"),
+        ("/records?topic=t&before=noon", None, 400, "such as 10m"),
+        ("/configs-change?topic=t&name=bogus", {"operation": "delete"}, 400, "has no config"),
+        ("/configs-change?topic=t&name=retention.ms", {"value": "soon"}, 400, "INVALID_CONFIG"),
+        (
+            "/configs-change?topic=__consumer_offsets&name=cleanup.policy",
+            {"value": "delete"},
+            400,
+            "internal",
+        ),
+        ("/topic-add-partitions?topic=__consumer_offsets", {"partitions": 9}, 400, "internal"),
+        ("/topic-add-partitions?topic=t", {"partitions": 3}, 400, "INVALID_PARTITIONS"),
+        ("/topic-add-partitions?topic=t", {}, 400, "whole number"),
+        ("/topic?topic=a,b", None, 400, "characters other than"),
         ("/records?topic=t&position=time&at=noon", None, 400, "The time must"),
         ("/record?topic=t&offset=100", None, 400, "no record at offset 100"),
         ("/produce?topic=t", {"value": "x", "format": "hex"}, 400, "hex digits"),
@@ -202,7 +303,7 @@ def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, ge
         " partitions replicas configs headers plan parked_skip partitions_sort groups_sort at_offset find"
     )
     names += " to to_partition from before origin again confirm value value_format key_format value_message"
-    names += " home exception prefer superseded partitioner unmarked"
+    names += " home exception prefer superseded partitioner unmarked header name operation"
     generator = random.Random(1)
     for _ in range(4000 if slow else 300):
         path = generator.choice(sorted(PAGES))

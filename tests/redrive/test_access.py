@@ -59,7 +59,9 @@ def read_only():
 
 
 def test_a_read_only_console_refuses_and_hides_every_form(read_only):
-    shown = "".join(read_only(f"/{page}?topic=t&group=g")[1] for page in ("topics", "record", "group"))
+    shown = "".join(
+        read_only(f"/{page}?topic=t&group=g")[1] for page in ("topics", "topic", "configs", "record", "group")
+    )
     assert "Download" in shown
     for path in (path for path, page in PAGES.items() if page.submit and page.template != "login"):
         assert [read_only(f"{path}?topic=t", form)[0] for form in (None, {})] == [403, 403]

@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import asdict
 
 from barnabas.client import groups, share_groups, transactions
-from barnabas.client.cluster import Cluster, PartitionInfo
-from barnabas.client.errors import BrokerError, ConnectionLostError
+from barnabas.client.cluster import Cluster, PartitionInfo, Retry
+from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
@@ -23,6 +23,9 @@ from barnabas.web.console.visit import InputError, Row, Visit, integer, url
 SORTED_GROUPS_MAX = 500
 """Each group's lag takes several requests, so a longer list measures only the page that is shown."""
 
+_READERS_S = 3.0
+_READERS_RETRY_S = 0.5
+
 
 def _partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionInfo]:
     found = []
@@ -32,12 +35,14 @@ def _partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionIn
     return found
 
 
-def _progress(cluster: Cluster, name: str, kind: str, assigned: Iterable[TopicPartition] = ()) -> list[Row]:
+def _progress(
+    cluster: Cluster, name: str, kind: str, assigned: Iterable[TopicPartition] = (), topic: str | None = None
+) -> list[Row]:
     shares = share_groups.share_offsets(cluster, name) if kind == "share" else {}
     offsets = {key: one.start_offset for key, one in shares.items()}
     if kind != "share":
         offsets.update(groups.committed_offsets(cluster, name))
-    keys = {*offsets, *assigned}
+    keys = {key for key in (*offsets, *assigned) if topic in (None, key[0])}
     ends, rows = offsets_at(cluster, _partitions(cluster, keys)), []
     for key in sorted(keys):
         offset, end = offsets.get(key), ends.get(key)
@@ -94,6 +99,42 @@ def group_list(visit: Visit) -> Row:
     visibility = Visibility(visit.cluster)
     gaps = visibility.groups() + (visibility.topics(with_names=False) if rows else [])
     return {"groups": visit.table("groups", rows, "rank"), "gaps": gaps}
+
+
+def _subscribes(cluster: Cluster, group_id: str, topic: str) -> bool:
+    info = groups.describe_group(cluster, group_id)
+    topics = set(info.input_topics)
+    for member in info.members:
+        topics.update(member.topics, (name for name, _ in member.partitions or ()))
+    return topic in topics
+
+
+def reading_groups(visit: Visit, topic: str) -> Row:
+    """Return the page variables for the groups that have offsets in a topic or subscribe to it.
+
+    No request lists them, so every group is asked. A failure only leaves a gap, and is hardly retried,
+    because the rest of a topic's page is needed most during an outage.
+    """
+    cluster, rows, gaps = visit.cluster, [], []
+    cluster.retry = Retry(_READERS_RETRY_S)
+    try:
+        listed = sorted(groups.list_groups(cluster), key=lambda one: one.state == groups.EMPTY)
+    except ClientError as error:
+        listed = []
+        gaps.append(f"the groups could not be listed: {error}")
+    unchecked, deadline_s = len(listed), time.monotonic() + _READERS_S
+    for one in listed:
+        if time.monotonic() > deadline_s:
+            break
+        with suppress(ClientError):
+            progress = _progress(cluster, one.group_id, one.kind, topic=topic)
+            if progress or (one.state != groups.EMPTY and _subscribes(cluster, one.group_id, topic)):
+                rows.append(asdict(one) | {"lag": _total(progress)})
+            unchecked -= 1
+    if unchecked:
+        gaps.append(f"{unchecked:,} of {len(listed):,} groups could not be checked, and may read this topic")
+    _add_statuses(visit, rows)
+    return {"groups": visit.table("groups", rows, "rank"), "gaps": gaps + Visibility(cluster).groups()}
 
 
 def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:

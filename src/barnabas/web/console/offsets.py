@@ -1,9 +1,10 @@
 """Offsets and sizes of many partitions. Unavailable ones are left out, so pages work during an outage."""
 
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
 
+from barnabas.base.time_text import parse_time_ms
 from barnabas.client.admin import EARLIEST
 from barnabas.client.admin import offsets_at as offsets_at  # noqa: PLC0414
 from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
@@ -29,7 +30,7 @@ def seek(
     if to == "offset":
         wanted = dict.fromkeys(ends, integer(at, "The offset", bits=64))
     elif to == "time":
-        wanted = offsets_at(cluster, partitions, _timestamp_ms(at))
+        wanted = offsets_at(cluster, partitions, timestamp_ms(at))
     else:
         wanted = starts if to == "earliest" else ends
     return {
@@ -38,14 +39,19 @@ def seek(
     }
 
 
+def bound_kind(text: str) -> str:
+    """Return whether a field that takes either holds an "offset", which is any number, or a "time"."""
+    return "offset" if text.strip().removeprefix("-").isdecimal() else "time"
+
+
 def selection(visit: Visit) -> Selection:
     """Return what the parameters `partition`, `from` and `before` select. A number is an offset."""
     bounds = {}
     for name in ("from", "before"):
-        if (text := visit.text(name).strip()).removeprefix("-").isdecimal():
+        if bound_kind(text := visit.text(name).strip()) == "offset":
             bounds[f"{name}_offset"] = integer(text, "An offset", bits=64)
         elif text:
-            bounds[f"{name}_time_ms"] = _timestamp_ms(text)
+            bounds[f"{name}_time_ms"] = timestamp_ms(text)
     return Selection(partitions=[visit.number("partition")] if visit.text("partition") else [], **bounds)
 
 
@@ -64,17 +70,15 @@ def planned(visit: Visit) -> tuple[bytes, dict[int, range]]:
         raise InputError("Open the preview first.") from None
 
 
-def _timestamp_ms(text: str) -> int:
-    if text.isdecimal():
-        return integer(text, "The time", bits=64)
-    try:
-        when = datetime.fromisoformat(text.strip())
-    except ValueError:
-        raise InputError(
-            "The time must look like 2026-01-31 14:30 (UTC), or be milliseconds since 1970."
-        ) from None
-    since = when.replace(tzinfo=when.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)
-    return max(0, since // timedelta(milliseconds=1))  # negative timestamps are special to ListOffsets
+def timestamp_ms(text: str) -> int:
+    """Parse a time field, or raise InputError."""
+    with suppress(ValueError):
+        if (found := parse_time_ms(text, time.time_ns() // 1_000_000)) >= 0:
+            return found
+    raise InputError(
+        "The time must look like 2026-01-31 14:30 (UTC), be a duration before now such as 10m or PT10M, "
+        "or be milliseconds since 1970."
+    )
 
 
 def log_dirs(visit: Visit) -> list[LogDirInfo]:

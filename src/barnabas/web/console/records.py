@@ -3,20 +3,24 @@
 import heapq
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from itertools import islice
 
 from starlette.responses import Response
 
+from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ClientError, ConnectionLostError
-from barnabas.client.selection import read_record
+from barnabas.client.selection import RecordFilter, read_record
 from barnabas.redrive.dead_letters import BINARY_NUMBERS, Letter, parse_letter
 from barnabas.redrive.progress import ProgressStore, default_group
 from barnabas.redrive.run import SENT_BEFORE, prepare_letter
 from barnabas.web.console.access import TIMEOUT_S
-from barnabas.web.console.offsets import seek
+from barnabas.web.console.formats import moment
+from barnabas.web.console.offsets import bound_kind, seek, timestamp_ms
 from barnabas.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, Row, Visit, integer
 
@@ -26,6 +30,8 @@ SCAN_BYTES_MAX = 32 << 20
 PREVIEW_BYTES = 1024
 DETAIL_BYTES = 256 << 10
 _HEADERS_MAX = 100
+_PREVIEW_HEADERS_MAX = 4
+_PREVIEW_HEADER_BYTES = 80
 _TRACE_BYTES = 64 << 10
 _STATUS_S = 2.0
 _PREVIEW_DECODE_BYTES = 64 << 10
@@ -36,26 +42,52 @@ def _shortened(record: ConsumedRecord, bytes_max: int, decoder: RecordDecoder) -
     def part(data: bytes | None, limit: int) -> Row | None:
         return None if data is None else {"data": data[:limit], "size": len(data)}
 
-    encoded_max = DECODE_BYTES_MAX if bytes_max == DETAIL_BYTES else _PREVIEW_DECODE_BYTES
+    if bytes_max == DETAIL_BYTES:
+        encoded_max, headers_max = DECODE_BYTES_MAX, _HEADERS_MAX
+        header_bytes, trace_bytes = PREVIEW_BYTES, _TRACE_BYTES
+    else:
+        encoded_max, headers_max = _PREVIEW_DECODE_BYTES, _PREVIEW_HEADERS_MAX
+        header_bytes = trace_bytes = _PREVIEW_HEADER_BYTES
     return record._asdict() | {
         "key": part(record.key, encoded_max if decoder.takes("key", record.key) else bytes_max),
         "value": part(record.value, encoded_max if decoder.takes("value", record.value) else bytes_max),
         "header_count": len(record.headers),
         "headers": [
             (
-                part(name.encode(errors="replace"), PREVIEW_BYTES),
-                part(value, _TRACE_BYTES if name.endswith("stacktrace") else PREVIEW_BYTES),
+                part(name.encode(errors="replace"), header_bytes),
+                part(value, trace_bytes if name.endswith("stacktrace") else header_bytes),
                 int.from_bytes(value, signed=True)
                 if name in BINARY_NUMBERS and value and len(value) <= 8
                 else None,
             )
-            for name, value in record.headers[: _HEADERS_MAX if bytes_max == DETAIL_BYTES else 0]
+            for name, value in record.headers[:headers_max]
         ],
     }
 
 
+def _wanted(visit: Visit) -> RecordFilter:
+    """Return the filter for the parameters `key`, `value` and `header`."""
+    headers = []
+    if visit.text("header"):
+        name, equals, value = visit.text("header").partition("=")
+        headers.append((name, value.encode() if equals else None))
+    return RecordFilter(
+        key_contains=visit.text("key").encode() or None,
+        value_contains=visit.text("value").encode() or None,
+        headers=headers,
+    )
+
+
+class _OutOfTimeError(Exception):
+    """The page's time for reading is used up."""
+
+
 class _Scan:
-    """Searches one partition, within its share of a page's limits on records and bytes."""
+    """Searches one partition, within the page's time and its share of the limits on records and bytes.
+
+    Attributes:
+        is_cut_short: a limit ended the scan before it had a page of matches.
+    """
 
     def __init__(
         self, visit: Visit, partition: int, shares: int, deadline_s: float, decoder: RecordDecoder
@@ -63,29 +95,37 @@ class _Scan:
         self._visit = visit
         self._partition = partition
         self._deadline_s = deadline_s
-        self._records_left, self._bytes_left = SCAN_RECORDS_MAX // shares, SCAN_BYTES_MAX // shares
-        self._wanted = visit.text("key").encode(), visit.text("value").encode()
+        self._records_max, self._bytes_left = SCAN_RECORDS_MAX // shares, SCAN_BYTES_MAX // shares
+        self._wanted = replace(_wanted(visit), decode=self._decode, decoded_parts=("key", "value"))
         self._decoder = decoder
+        self.read_count = self.match_count = 0
+        self.is_cut_short = False
 
     @property
     def _is_spent(self) -> bool:
-        return self._records_left <= 0 or self._bytes_left <= 0
+        return self.read_count >= self._records_max or self._bytes_left <= 0
 
-    def _matches(self, record: ConsumedRecord) -> bool:
-        """Whether the decoded key and value contain the search texts. Decoding uses up the byte limit."""
-        for name, wanted in zip(("key", "value"), self._wanted, strict=True):
-            data = getattr(record, name) or b""
-            if wanted and (part := self._decoder.part({"data": data, "size": len(data)}, name)):
-                self._bytes_left -= _DECODING_COST * len(data) * ("stored_size" in part)
-                if wanted not in part["data"]:
-                    return False
-        return True
+    def _decode(self, record: ConsumedRecord, name: str) -> bytes | None:
+        """Return the decoded "key" or "value", or None. Decoding uses up the byte limit."""
+        data = getattr(record, name)
+        part = self._decoder.part({"data": data, "size": len(data)}, name)
+        if part is None or "stored_size" not in part:
+            return None
+        self._bytes_left -= _DECODING_COST * len(data)
+        return bytes(part["data"])
+
+    def _row(self, record: ConsumedRecord) -> Row:
+        """A row has room for a few headers, so those that were searched for come first."""
+        names = [name for name, _ in self._wanted.headers]
+        headers = tuple(sorted(record.headers, key=lambda header: header[0] not in names))
+        return _shortened(record._replace(headers=headers), PREVIEW_BYTES, self._decoder)
 
     def _check_time(self) -> None:
         if time.monotonic() > self._deadline_s:
-            raise ConnectionLostError("Reading took too long. Choose one partition and an offset.")
+            raise _OutOfTimeError
 
-    def read(self, offsets: range) -> Iterator[ConsumedRecord]:
+    def read(self, offsets: range) -> Iterator[tuple[ConsumedRecord, bool]]:
+        """Yield each record, and whether it matches."""
         consumer = Consumer(
             self._visit.cluster,
             self._visit.text("topic"),
@@ -96,22 +136,30 @@ class _Scan:
         while consumer.positions[self._partition] < offsets.stop:
             self._check_time()
             for one in consumer.poll():
-                self._check_time()
                 if one.offset >= offsets.stop:
                     return
-                self._records_left -= 1
+                self._check_time()
                 self._bytes_left -= len(one.key or b"") + len(one.value or b"")
-                yield one
+                self._bytes_left -= sum(len(name) + len(value or b"") for name, value in one.headers)
+                is_match = self._wanted.matches(one)
+                self.read_count += 1
+                self.match_count += is_match
+                yield one, is_match
 
     def first(self, offsets: range) -> tuple[list[Row], range]:
         """Return up to a page of the first matching records, and the offsets that were not searched."""
-        rows = []
-        for one in self.read(offsets):
-            if self._matches(one):
-                rows.append(_shortened(one, PREVIEW_BYTES, self._decoder))
-            if len(rows) == PAGE_ROWS or self._is_spent:
-                return rows, range(one.offset + 1, offsets.stop)
-        return rows, range(offsets.stop, offsets.stop)
+        rows, rest = [], offsets
+        with suppress(_OutOfTimeError):
+            for one, is_match in self.read(offsets):
+                rest = range(one.offset + 1, offsets.stop)
+                if is_match:
+                    rows.append(self._row(one))
+                if len(rows) == PAGE_ROWS or self._is_spent:
+                    break
+            else:
+                rest = range(offsets.stop, offsets.stop)
+        self.is_cut_short = bool(rest) and len(rows) < PAGE_ROWS
+        return rows, rest
 
     def last(self, offsets: range) -> tuple[list[Row], range]:
         """Return the last matching records, newest first, and the offsets that were not searched.
@@ -121,39 +169,66 @@ class _Scan:
         rows: list[Row] = []
         window = 4
         while offsets and len(rows) < PAGE_ROWS and not self._is_spent:
-            matches = filter(self._matches, self.read(offsets[-window:]))
-            shortened = (_shortened(one, PREVIEW_BYTES, self._decoder) for one in matches)
-            rows += reversed(deque(shortened, PAGE_ROWS + 1))
+            counts = self.read_count, self.match_count
+            matches = (self._row(one) for one, is_match in self.read(offsets[-window:]) if is_match)
+            try:
+                rows += reversed(deque(matches, PAGE_ROWS + 1))
+            except _OutOfTimeError:  # the next page reads this window again
+                self.read_count, self.match_count = counts
+                break
             offsets, window = offsets[:-window], window * 2
+        self.is_cut_short = bool(offsets) and len(rows) < PAGE_ROWS
         return rows, offsets
+
+
+def _bounds(visit: Visit) -> dict[str, str]:
+    """Return the parameters `position`, `at` and `before`, with each time as a date.
+
+    The next page gets these, because a time such as 10m would move on and skip records.
+    """
+    position = visit.choice("position", "latest", "earliest", "offset", "time")
+    at, before = visit.text("at").strip(), visit.text("before").strip()
+    if at and position in ("latest", "earliest"):
+        position = bound_kind(at)
+    if position == "time":
+        at = moment(timestamp_ms(at))
+    if before and bound_kind(before) == "time":
+        before = moment(timestamp_ms(before))
+    return {"position": position, "at": at, "before": before}
+
+
+def _spans(visit: Visit, partitions: Sequence[PartitionInfo], bounds: dict[str, str]) -> dict[int, range]:
+    """Return the offsets within the bounds, of each partition that is available."""
+    seek_to = partial(seek, visit.cluster, partitions, committed=bool(visit.text("committed")))
+    found = seek_to("earliest" if bounds["position"] == "latest" else bounds["position"], bounds["at"])
+    if before := bounds["before"]:
+        later = seek_to(bound_kind(before), before)
+        found = {key: range(span.start, later[key].start) for key, span in found.items() if key in later}
+    return {number: span for (_, number), span in found.items()}
 
 
 def records(visit: Visit) -> Row:
     cluster, name = visit.cluster, visit.text("topic")
     form = visit.choice("format", "text", "json", "hex")
-    to = visit.choice("position", "latest", "earliest", "offset", "time")
-    is_tail = to == "latest"
+    bounds = _bounds(visit)
+    is_tail = bounds["position"] == "latest"
     partitions = cluster.topic(name).partitions
     if visit.text("partition"):
         partitions = (cluster.leader_of(name, visit.number("partition")),)
-    found = seek(
-        cluster,
-        partitions,
-        "earliest" if is_tail else to,
-        visit.text("at"),
-        committed=bool(visit.text("committed")),
-    )
-    spans = _resumed(
-        {number: span for (_, number), span in found.items() if span}, visit.text("cursor"), is_tail
-    )
+    found = _spans(visit, partitions, bounds)
+    spans = _resumed({number: span for number, span in found.items() if span}, visit.text("cursor"), is_tail)
     chosen, deadline_s = list(spans)[:PARTITIONS_MAX], time.monotonic() + TIMEOUT_S
     matches, cursor, decoder = [], {}, RecordDecoder(visit)
-    for number in chosen:
-        scan = _Scan(visit, number, len(chosen), deadline_s, decoder)
+    scans = {number: _Scan(visit, number, len(chosen), deadline_s, decoder) for number in chosen}
+    has_advanced = False
+    for number, scan in scans.items():
         rows, rest = (scan.last if is_tail else scan.first)(spans[number])
         matches.append(rows)
+        has_advanced |= not rest or rest != spans[number]
         if rest:
             cursor[number] = rest[-1 if is_tail else 0]
+    if scans and not has_advanced:
+        raise ConnectionLostError("Reading took too long. Choose one partition and an offset.")
     merged = heapq.merge(*matches, key=lambda row: row["timestamp_ms"], reverse=is_tail)
     shown = [decoder.record(row, PREVIEW_BYTES) for row in islice(merged, PAGE_ROWS)]
     cursor |= {row["partition"]: row["offset"] for row in reversed(list(merged))}
@@ -161,9 +236,14 @@ def records(visit: Visit) -> Row:
         "records": shown,
         "format": form,
         "is_tail": is_tail,
+        "bounds": bounds,
         "cursor": ",".join(f"{number}:{offset}" for number, offset in cursor.items()),
         "unavailable": len(partitions) - len(found),
         "skipped": len(spans) - len(chosen),
+        "is_search": _wanted(visit).has_conditions,
+        "is_cut_short": any(scan.is_cut_short for scan in scans.values()),
+        "read_count": sum(scan.read_count for scan in scans.values()),
+        "match_count": sum(scan.match_count for scan in scans.values()),
     }
 
 

@@ -1,4 +1,4 @@
-"""Topics, their partitions and configs; creating a topic and producing a record."""
+"""Topics, their partitions and configs; creating and altering a topic, and producing a record."""
 
 import time
 from contextlib import suppress
@@ -7,10 +7,12 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, configs
 from barnabas.client.errors import BrokerError
 from barnabas.client.producer import Producer
+from barnabas.client.selection import user_topic
 from barnabas.metadata.image_types import ConfigResourceType
+from barnabas.web.console.groups import reading_groups
 from barnabas.web.console.offsets import Offsets, log_dirs, offsets_at
 from barnabas.web.console.schemas import RecordEncoder
-from barnabas.web.console.visit import InputError, Row, Visit, url
+from barnabas.web.console.visit import InputError, Row, Visit, integer, url
 
 _ENCODING_FIELDS = ("key_encoding", "value_encoding", "key_schema_message", "value_schema_message")
 
@@ -44,6 +46,7 @@ def topics(visit: Visit) -> Row:
 
 def topic(visit: Visit) -> Row:
     cluster, sizes = visit.cluster, _sizes(visit)
+    info = cluster.topic(visit.text("topic"))
     rows = [
         {
             "info": one,
@@ -52,22 +55,60 @@ def topic(visit: Visit) -> Row:
             "in_sync": len(one.isr),
             "size": sizes.get((one.topic, one.partition)),
         }
-        for one in cluster.topic(visit.text("topic")).partitions
+        for one in info.partitions
     ]
     table = visit.table("partitions", rows, "partition")
-    shown = [row["info"] for row in table.rows]
+    starts = offsets_at(cluster, info.partitions, admin.EARLIEST)
+    stable = offsets_at(cluster, [row["info"] for row in table.rows], committed=True)
+    ends = offsets_at(cluster, info.partitions)
+    held = [max(0, ends[key] - starts[key]) for key in starts.keys() & ends.keys()]
     return {
         "partitions": table,
-        "starts": offsets_at(cluster, shown, admin.EARLIEST),
-        "stable": offsets_at(cluster, shown, committed=True),
-        "ends": offsets_at(cluster, shown),
+        "starts": starts,
+        "stable": stable,
+        "ends": ends,
+        "held": sum(held) if held else None,
+        "unavailable": len(rows) - len(held),
+        **reading_groups(visit, info.name),
     }
 
 
+def partition_count(visit: Visit) -> Row:
+    return {"count": len(user_topic(visit.cluster, visit.text("topic")).partitions)}
+
+
+def add_partitions(visit: Visit) -> str:
+    name = user_topic(visit.cluster, visit.text("topic")).name
+    admin.create_partitions(visit.cluster, name, integer(visit.text("partitions"), "The new total", low=1))
+    return url("/topic", topic=name, added=1)
+
+
+def _resource(name: str) -> configs.Resource:
+    return configs.Resource(kind=ConfigResourceType.TOPIC, name=name)
+
+
 def topic_configs(visit: Visit) -> Row:
-    kind = ConfigResourceType.TOPIC
-    found = configs.describe(visit.cluster, configs.Resource(kind=kind, name=visit.text("topic")))
-    return {"configs": sorted(found, key=lambda one: not one.is_altered(kind))}
+    found = configs.describe(visit.cluster, _resource(visit.text("topic")))
+    return {"configs": sorted(found, key=lambda one: not one.is_altered(ConfigResourceType.TOPIC))}
+
+
+def chosen_config(visit: Visit) -> Row:
+    name = user_topic(visit.cluster, visit.text("topic")).name
+    for config in configs.describe(visit.cluster, _resource(name), documentation=True):
+        if config.name == visit.text("name"):
+            return {"config": config}
+    raise InputError(f"The topic has no config {visit.text('name')[:100]!r}. Choose one under Configs.")
+
+
+def change_config(visit: Visit) -> str:
+    name = chosen_config(visit)["config"].name
+    if visit.choice("operation", "set", "delete") == "set":
+        operation, value = configs.Operation.SET, visit.text("value").strip()
+    else:
+        operation, value = configs.Operation.DELETE, None
+    change = configs.Alteration(operation=operation, name=name, value=value)
+    configs.alter(visit.cluster, _resource(visit.text("topic")), [change])
+    return url("/configs", topic=visit.text("topic"), changed=1)
 
 
 def _pairs(visit: Visit, name: str) -> list[tuple[str, str]]:
