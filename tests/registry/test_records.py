@@ -60,6 +60,14 @@ def test_produce_encodes_json_and_consume_decodes_it(kafka, tmp_path, name):
     assert run(kafka, f"consume {name}").stdout == '{"id":1,"name":"é"}\n{"id":2,"name":"b"}\n'
 
 
+@pytest.mark.extended
+def test_a_key_for_every_record_is_encoded_with_the_keys_schema(kafka):
+    for subject in ("fixed-key", "fixed-value"):
+        kafka.schemas.register(subject, '"string"')
+    assert run(kafka, 'produce fixed --key "ann" --key-subject fixed-key', '"a"\n"b"\n').exit_code == 0
+    assert [kafka.schemas.decode(one.key) for one in kafka.records("fixed")] == ["ann", "ann"]
+
+
 def test_json_lines_copy_a_topic_with_encoded_keys_and_tombstones(kafka):
     key_id = kafka.schemas.register("from-key", '"string"')
     kafka.schemas.register("from-value", record(day={"type": "int", "logicalType": "date"}))
