@@ -1,7 +1,8 @@
 """Serves ListOffsets and OffsetForLeaderEpoch for hosted partitions.
 
 A timestamp search often reads old indexes and batches, so it must not block the event loop on the disk. It is
-deferred while a worker thread loads the pages, and each retry reads further ahead.
+deferred while a worker thread loads the pages, and each retry reads further ahead. The other partitions of
+the request keep the results that they already have.
 """
 
 from __future__ import annotations
@@ -138,37 +139,42 @@ class OffsetsByTime:
         waiting, deferred, downloading = deque(searches), list[_Search](), []
         cold: ColdReadError | None = None
         tries_max = self._lookups.tries_max
-        while waiting:
-            search = waiting.popleft()
-            request, work = search.request, None
-            try:
-                partition = self._partitions.get(request.topic, request.partition)
-                scan_bytes = _scan_bytes(search.tries, tries_max)
-                search.result = list_offset(partition, params, request, scan_bytes, search.progress)
-            except SearchPausedError as paused:
-                work = paused.work
-                waiting.appendleft(search)
-            except ApiError as error:
-                search.result = ListOffsetsResult(error_code=error.code)
-            except RemotePendingError:
-                assert partition.log.remote is not None
-                search.result = ListOffsetsResult(error_code=ErrorCode.REQUEST_TIMED_OUT)
-                downloading.append((search, partition.log.remote))
-            except ColdReadError as met:
-                cold = met if cold is None else cold.joined(met)
-                search.tries += 1
-                deferred.append(search)
-            if work is not None:
+        try:
+            while waiting:
+                search = waiting.popleft()
+                request, work = search.request, None
                 try:
-                    yield from in_thread(work)
+                    partition = self._partitions.get(request.topic, request.partition)
+                    scan_bytes = _scan_bytes(search.tries, tries_max)
+                    search.result = list_offset(partition, params, request, scan_bytes, search.progress)
+                except SearchPausedError as paused:
+                    work = paused.work
+                    waiting.appendleft(search)
                 except ApiError as error:
-                    waiting.popleft().result = ListOffsetsResult(error_code=error.code)
-            elif cold is not None and (len(cold.ranges) >= RANGES_MAX or not waiting):
-                yield from self._lookups.wait(cold, owner)
-                waiting.extendleft(reversed(deferred))
-                cold, deferred = None, []
-            else:
-                yield None
+                    search.result = ListOffsetsResult(error_code=error.code)
+                except RemotePendingError:
+                    assert partition.log.remote is not None
+                    search.result = ListOffsetsResult(error_code=ErrorCode.REQUEST_TIMED_OUT)
+                    downloading.append((search, partition.log.remote))
+                except ColdReadError as met:
+                    cold = met if cold is None else cold.joined(met)
+                    search.tries += 1
+                    deferred.append(search)
+                if work is not None:
+                    try:
+                        yield from in_thread(work)
+                    except ApiError as error:
+                        waiting.popleft().result = ListOffsetsResult(error_code=error.code)
+                if cold is not None and (len(cold.ranges) >= RANGES_MAX or not waiting):
+                    yield from self._lookups.wait(cold, owner)
+                    waiting.extendleft(reversed(deferred))
+                    cold, deferred = None, []
+                else:
+                    yield None
+        except Exception:
+            if cold is not None:
+                cold.release()
+            raise
         return downloading
 
 
