@@ -1,8 +1,9 @@
 """Defers requests whose lookup needs pages that are not in the page cache (F44).
 
 A worker thread loads the pages, and the lookup then starts over, because partitions may have been deleted,
-truncated or moved meanwhile. After COLD_READ_TRIES_MAX tries it may block on the disk, so that a request
-completes even if pages are evicted as fast as they are loaded.
+truncated or moved meanwhile. ListOffsets repeats only the searches that waited. After COLD_READ_TRIES_MAX
+tries, or TIME_SEARCH_TRIES_MAX for a search by time in one partition, a lookup may block on the disk, so that
+a request completes even if pages are evicted as fast as they are loaded.
 """
 
 from collections.abc import Callable, Hashable
