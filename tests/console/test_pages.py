@@ -114,6 +114,64 @@ def test_a_long_search_continues_on_the_next_page(broker, get):
     assert list(pages(get, "/records?topic=long&position=earliest&key=k")) == [[], [1]]
 
 
+@pytest.fixture(scope="module")
+def replayed(broker):
+    """A topic whose record N has the time N seconds, in transactions of three with markers of today."""
+    with Wire(broker.port, 60) as wire:
+        wire.make_topic("replayed")
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "replayed"})
+    producer.init_transactions()
+    for first in (1, 4, 7):
+        producer.begin_transaction()
+        for n in range(first, first + 3):
+            producer.produce("replayed", f"v{n}", timestamp=n * 1000)
+        producer.commit_transaction()
+    return "replayed"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("query", "numbers"),
+    [
+        ("before=1970-01-01+00:00:08", range(7, 0, -1)),
+        ("before=1970-01-01+00:00:08&position=earliest", range(1, 8)),
+        ("before=1970-01-01+00:00:08&at=5", range(5, 8)),
+        ("before=10m", range(9, 0, -1)),
+    ],
+)
+def test_a_transaction_marker_does_not_end_the_records_before_a_time(get, replayed, query, numbers):
+    assert list(pages(get, f"/records?topic={replayed}&{query}")) == [list(numbers)]
+
+
+def page_of(broker, monkeypatch, query):
+    target = SimpleNamespace(host=broker.host, port=broker.port, protobuf_messages={})
+    with Cluster([(broker.host, broker.port)]) as cluster:
+        monkeypatch.setattr("barnabas.web.console.visit.UserCluster", lambda *_: cluster)
+        return records.records(Visit(Console(target, "", None), "/records", query, ""))
+
+
+@pytest.mark.extended
+def test_late_records_are_left_out_if_the_first_of_them_is_not_found_in_time(broker, replayed, monkeypatch):
+    monkeypatch.setattr(records, "_END_SEARCH_S", -1)
+    page = page_of(broker, monkeypatch, {"topic": replayed, "before": "1970-01-01 00:00:08"})
+    assert [row["timestamp_ms"] // 1000 for row in page["records"]] == list(range(7, 0, -1))
+
+
+@pytest.mark.extended
+def test_a_record_that_the_time_ran_out_on_is_searched_again(broker, monkeypatch):
+    clock = SimpleNamespace(now_s=0, monotonic=lambda: clock.now_s)
+
+    def part(_decoder, part, _name):
+        if part["data"] == b"v6":  # at offset 1
+            clock.now_s += 100
+        return part
+
+    monkeypatch.setattr(records, "time", clock)
+    monkeypatch.setattr(records.RecordDecoder, "part", part)
+    query = {"topic": "t", "partition": "0", "position": "earliest", "value": "decoded"}
+    assert page_of(broker, monkeypatch, query)["cursor"] == "0:1"
+
+
 def words(text):
     return " ".join(html.unescape(re.sub("<.*?>", " ", text)).split())
 

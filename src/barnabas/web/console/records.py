@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from itertools import islice
 
 from starlette.responses import Response
@@ -34,6 +33,7 @@ _PREVIEW_HEADERS_MAX = 4
 _PREVIEW_HEADER_BYTES = 80
 _TRACE_BYTES = 64 << 10
 _STATUS_S = 2.0
+_END_SEARCH_S = 3.0
 _PREVIEW_DECODE_BYTES = 64 << 10
 _DECODING_COST = 16
 
@@ -78,6 +78,13 @@ def _wanted(visit: Visit) -> RecordFilter:
     )
 
 
+def _consumer(visit: Visit, positions: dict[int, int]) -> Consumer:
+    committed = bool(visit.text("committed"))
+    return Consumer(
+        visit.cluster, visit.text("topic"), positions, read_committed=committed, partition_bytes=128 << 10
+    )
+
+
 class _OutOfTimeError(Exception):
     """The page's time for reading is used up."""
 
@@ -90,9 +97,17 @@ class _Scan:
     """
 
     def __init__(
-        self, visit: Visit, partition: int, shares: int, deadline_s: float, decoder: RecordDecoder
+        self,
+        visit: Visit,
+        partition: int,
+        shares: int,
+        deadline_s: float,
+        decoder: RecordDecoder,
+        *,
+        before_ms: int | None,
     ) -> None:
         self._visit = visit
+        self._before_ms = before_ms
         self._partition = partition
         self._deadline_s = deadline_s
         self._records_max, self._bytes_left = SCAN_RECORDS_MAX // shares, SCAN_BYTES_MAX // shares
@@ -126,22 +141,17 @@ class _Scan:
 
     def read(self, offsets: range) -> Iterator[tuple[ConsumedRecord, bool]]:
         """Yield each record, and whether it matches."""
-        consumer = Consumer(
-            self._visit.cluster,
-            self._visit.text("topic"),
-            {self._partition: offsets.start},
-            read_committed=bool(self._visit.text("committed")),
-            partition_bytes=128 << 10,
-        )
+        consumer = _consumer(self._visit, {self._partition: offsets.start})
         while consumer.positions[self._partition] < offsets.stop:
             self._check_time()
             for one in consumer.poll():
                 if one.offset >= offsets.stop:
                     return
-                self._check_time()
                 self._bytes_left -= len(one.key or b"") + len(one.value or b"")
                 self._bytes_left -= sum(len(name) + len(value or b"") for name, value in one.headers)
-                is_match = self._wanted.matches(one)
+                is_in_time = self._before_ms is None or one.timestamp_ms < self._before_ms
+                is_match = is_in_time and self._wanted.matches(one)
+                self._check_time()  # after matching, because a decoder that is out of time decodes nothing
                 self.read_count += 1
                 self.match_count += is_match
                 yield one, is_match
@@ -199,12 +209,51 @@ def _bounds(visit: Visit) -> dict[str, str]:
 
 def _spans(visit: Visit, partitions: Sequence[PartitionInfo], bounds: dict[str, str]) -> dict[int, range]:
     """Return the offsets within the bounds, of each partition that is available."""
-    seek_to = partial(seek, visit.cluster, partitions, committed=bool(visit.text("committed")))
-    found = seek_to("earliest" if bounds["position"] == "latest" else bounds["position"], bounds["at"])
-    if before := bounds["before"]:
-        later = seek_to(bound_kind(before), before)
-        found = {key: range(span.start, later[key].start) for key, span in found.items() if key in later}
-    return {number: span for (_, number), span in found.items()}
+
+    def seek_to(to: str, at: str) -> dict[int, range]:
+        found = seek(visit.cluster, partitions, to, at, committed=bool(visit.text("committed")))
+        return {number: span for (_, number), span in found.items()}
+
+    spans = seek_to("earliest" if bounds["position"] == "latest" else bounds["position"], bounds["at"])
+    if not (before := bounds["before"]):
+        return spans
+    later = seek_to(bound_kind(before), before)
+    stops = {
+        number: max(span.start, later[number].start) for number, span in spans.items() if number in later
+    }
+    if (before_ms := _before_ms(bounds)) is not None:
+        rests = {number: range(stop, spans[number].stop) for number, stop in stops.items()}
+        stops |= _first_late_offsets(visit, rests, before_ms)
+    return {number: range(spans[number].start, stop) for number, stop in stops.items()}
+
+
+def _before_ms(bounds: dict[str, str]) -> int | None:
+    before = bounds["before"]
+    return timestamp_ms(before) if before and bound_kind(before) == "time" else None
+
+
+def _first_late_offsets(visit: Visit, spans: dict[int, range], time_ms: int) -> dict[int, int]:
+    """Return the offset of the first record at or after a time in each span, or else the span's end.
+
+    ListOffsets takes a transaction marker for a record, so older records can follow the offset that it finds.
+    A span that is too long to read here also gets its end, and the scan leaves out its late records.
+    """
+    stops = {number: span.stop for number, span in spans.items() if span}
+    consumer = _consumer(visit, {number: spans[number].start for number in stops})
+    records_left, deadline_s = SCAN_RECORDS_MAX, time.monotonic() + _END_SEARCH_S
+    while consumer.positions:
+        if records_left <= 0 or time.monotonic() > deadline_s:
+            visit.cluster.close()  # fetches may be in flight
+            break
+        for one in consumer.poll():
+            records_left -= 1
+            if one.timestamp_ms >= time_ms:
+                stops[one.partition] = min(one.offset, stops[one.partition])
+                consumer.unassign(one.partition)
+        for number, position in list(consumer.positions.items()):
+            if position >= stops[number]:
+                consumer.unassign(number)
+    return stops
 
 
 def records(visit: Visit) -> Row:
@@ -219,7 +268,10 @@ def records(visit: Visit) -> Row:
     spans = _resumed({number: span for number, span in found.items() if span}, visit.text("cursor"), is_tail)
     chosen, deadline_s = list(spans)[:PARTITIONS_MAX], time.monotonic() + TIMEOUT_S
     matches, cursor, decoder = [], {}, RecordDecoder(visit)
-    scans = {number: _Scan(visit, number, len(chosen), deadline_s, decoder) for number in chosen}
+    scans = {
+        number: _Scan(visit, number, len(chosen), deadline_s, decoder, before_ms=_before_ms(bounds))
+        for number in chosen
+    }
     has_advanced = False
     for number, scan in scans.items():
         rows, rest = (scan.last if is_tail else scan.first)(spans[number])
