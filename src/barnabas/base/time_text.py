@@ -19,10 +19,13 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def _duration_ms(text: str) -> int | None:
-    text = text.strip().lower()
-    found = _SHORT.fullmatch(text) or _ISO_8601.fullmatch(text)
+    lowered = text.strip().lower()
+    found = _SHORT.fullmatch(lowered) or _ISO_8601.fullmatch(lowered)
     if found is None or not any(found.groups()):
         return None
+    # Whoever purges what is older than 6M may mean months, and would lose all but six minutes.
+    if found.re is _SHORT and re.search("M(?![sS])", text):
+        raise ValueError(f"{text!r} is an ambiguous duration; write m for minutes, or months as days: 30d")
     return round(sum(Fraction(count) * UNIT_MS[unit] for unit, count in found.groupdict().items() if count))
 
 

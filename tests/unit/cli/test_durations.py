@@ -7,6 +7,7 @@ import click
 import pytest
 
 from barnabas.base.time_text import parse_duration_ms, parse_time_ms
+from barnabas.cli.explain.group import explain_group
 from barnabas.cli.options import Duration, Moment
 from barnabas.cli.root import root
 
@@ -63,6 +64,18 @@ def test_a_timeout_can_be_infinite():
 def test_other_forms_are_no_duration(text):
     with pytest.raises(ValueError, match="duration"):
         parse_duration_ms(text)
+
+
+@pytest.mark.parametrize("text", ["6M", "6 M", "1d6M"])
+def test_a_capital_m_is_refused_because_it_could_mean_months(text):
+    for kind in (Moment(), Duration()):
+        with pytest.raises(click.BadParameter, match="ambiguous"):
+            kind.convert(text, None, None)
+
+
+def test_other_capitals_and_the_released_delay_in_capitals_are_taken():
+    assert [parse_duration_ms(text) for text in ("1H", "6MS", "PT6M")] == [3_600_000, 6, 360_000]
+    assert explain_group.make_context("group", ["--max-delay", "6M"]).params["max_delay_ms"] == 360_000
 
 
 @pytest.mark.parametrize("text", ["1969-12-31T23:59:59.999Z", "1001ms"])

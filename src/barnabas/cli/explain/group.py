@@ -81,7 +81,7 @@ def _delay_ms(context: click.Context, parameter: click.Parameter, text: str | No
         return None
     if text.strip().lower() == "never":
         return math.inf
-    delay_ms: int = Duration().convert(text, parameter, context)
+    delay_ms: int = Duration().convert(text.lower(), parameter, context)
     if not delay_ms:
         raise click.BadParameter("the delay must be more than zero")
     return delay_ms
