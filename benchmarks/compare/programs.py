@@ -185,9 +185,9 @@ PROGRAMS = {
         module="benchmarks.search",
         quick_options="--quick",
         method="librdkafka writes values of 200 bytes to six partitions, each record with a key of its own."
-        " `barnabas consume --key` and `kcat | grep` then take turns to find one key, six times each, and must"
-        " print the same record. Each is timed from its launch, with the topic in the page cache. The smaller"
-        " topic shows whether memory grows with the topic.",
+        " `barnabas consume --key` and `kcat | grep` then take turns to find one key, six times each, and"
+        " must print the same record. Each is timed from its launch, with the topic in the page cache. The"
+        " smaller topic shows whether memory grows with the topic.",
     ),
     "console": Program(
         title="Web console",
