@@ -63,11 +63,16 @@ nav:
           - docs/guides/repair.md
           - docs/guides/lost-data.md
   - Concepts:
+      - docs/concepts/overview.md
+      - docs/concepts/log.md
+      - docs/concepts/produce.md
       - docs/concepts/fetch.md
-      - docs/concepts/durability.md
+      - docs/concepts/replication.md
       - docs/concepts/groups.md
       - docs/concepts/transactions.md
       - docs/concepts/compaction.md
+      - docs/concepts/durability.md
+      - docs/glossary.md
   - Reference:
       - docs/reference/configuration.md
       - docs/reference/cli.md

@@ -168,6 +168,12 @@ def readme_section(results: Results, carried_links: str = "") -> str:
         _, worst = found
         rows.append(cells(results, f"Our worst result: {label_of(worst)}", worst))
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
+    if any(row[2].startswith("0 records") for row in far_consumer(results, carried_links)):
+        notes.append(
+            "Apache Kafka delivers 0 records to the consumer that is 50 ms away because a full response takes"
+            " longer than the client's timeout, and [Barnabas then sends smaller ones]"
+            "(docs/concepts/fetch.md#slow-links)."
+        )
     if carried_links:
         notes.append("The consumer that is 50 ms away was measured in a run of its own.")
     if failed := results.failed_workloads():

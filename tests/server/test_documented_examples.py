@@ -1,7 +1,8 @@
 """The manual's `console` and `python` blocks run in order against a broker and print what the page shows.
 
 A `text` block after a Python block is its output. An example shown without output only has to succeed,
-and a line of three dots stands for lines that the page leaves out.
+and a line of three dots stands for lines that the page leaves out. Three dots after a space stand for a part
+of one line. A line that begins with `> ` continues a command.
 """
 
 import os
@@ -23,8 +24,8 @@ def examples(text):
         if language == "python":
             yield [sys.executable, "-c", code], output
         else:
-            for line, shown in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", code, re.MULTILINE):
-                yield ["sh", "-c", line], shown
+            for line, shown in re.findall(r"^\$ (.*(?:\n> .*)*)\n((?:[^$].*\n)*)", code, re.MULTILINE):
+                yield ["sh", "-c", line.replace("\n> ", "\n")], shown
 
 
 def check_example(command, shown, address, data_home):
@@ -33,10 +34,13 @@ def check_example(command, shown, address, data_home):
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "XDG_DATA_HOME": str(data_home),
     }
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        command, cwd=data_home, env=environment, capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.returncode == 0, f"{command[-1]}\n{done.stderr}"
     if shown:
-        pattern = r"(?:.*\n)+".join(map(re.escape, re.split(r"(?m)^\.\.\.\n", shown)))
+        parts = [" .*".join(map(re.escape, part.split(" ..."))) for part in re.split(r"(?m)^\.\.\.\n", shown)]
+        pattern = r"(?:.*\n)+".join(parts)
         assert re.fullmatch(pattern, done.stdout), f"{command[-1]}\n{done.stdout}"
     return done.stdout
 
@@ -47,6 +51,13 @@ def check_example(command, shown, address, data_home):
     [
         ("README.md", 5),
         ("docs/getting-started.md", 8),
+        ("docs/concepts/overview.md", 5),
+        ("docs/concepts/log.md", 5),
+        ("docs/concepts/produce.md", 3),
+        ("docs/concepts/fetch.md", 4),
+        ("docs/concepts/replication.md", 1),
+        ("docs/concepts/groups.md", 5),
+        ("docs/concepts/transactions.md", 3),
         ("docs/guides/share-groups.md", 6),
         ("docs/reference/python-api.md", 2),
     ],

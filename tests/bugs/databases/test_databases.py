@@ -72,8 +72,7 @@ def test_the_manual_lists_every_report_with_its_result():
     assert re.findall(r"(?m)^\| \[`(\w+)`\]\(https://github.com/(\S+)\) .*\| (.*) \|$", section) == [
         (name, bug.report, results.get(name, "Missed")) for name, bug in BUGS.items()
     ]
-    claim = f"finds {len(FOUND)} of {len(BUGS)} publicly reported bugs"
-    assert claim in " ".join((TESTS.parent / "README.md").read_text().split())
+    assert f"finds {len(FOUND)} of these {len(BUGS)} bugs" in " ".join(section.split())
 
 
 @each(["credits_again"], sample=["credits_again"])
