@@ -87,8 +87,7 @@ nav:
       - docs/reference/platforms.md
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
-      - docs/reference/backup.md
-      - docs/reference/corruption.md
+      - docs/reference/recovery.md
       - docs/reference/errors.md
       - docs/reference/group-diagnosis.md
       - docs/reference/explain-fetch.md
@@ -99,8 +98,6 @@ nav:
       - docs/internals/architecture.md
       - docs/internals/fast-path.md
       - docs/internals/replication.md
-      - docs/internals/recovery.md
-      - docs/internals/data-safety.md
       - docs/internals/bundle-cache.md
       - docs/internals/exploration.md
       - docs/internals/testing.md

@@ -2,8 +2,8 @@
 
 A test covers the rules that its name starts with: `test_f22_f42_...` covers F22 and F42. A rule's
 file can add whole test files or single tests under `tests`. Replication rules have no `says`, since
-docs/internals/replication.md states them. `rows` names the rows of data-safety.md or limits.md that a rule
-covers, by their first cell.
+docs/internals/replication.md states them. `rows` names the rows of recovery.md or limits.md in
+docs/reference that a rule covers, by their first cell.
 """
 
 import re

@@ -46,7 +46,8 @@ def test_each_documented_destructive_operation_and_total_limit_has_a_rule() -> N
     totals = (
         (ROOT / "docs/reference/limits.md").read_text().partition("## Totals")[2].partition("### Eviction")[0]
     )
-    tables = (ROOT / "docs/internals/data-safety.md").read_text() + totals
+    operations = (ROOT / "docs/reference/recovery.md").read_text().partition("## What may destroy data")[2]
+    tables = operations + totals
     rows = re.findall(r"(?m)^\| (.+?) \|.*\n(?!\|-)", tables)
     assert sorted(rows) == sorted(row for rule in RULES for row in rule.rows)
 
