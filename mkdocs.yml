@@ -22,18 +22,27 @@ nav:
   - Home: README.md
   - docs/getting-started.md
   - CHANGELOG.md
-  - Testing:
-      - docs/guides/testing.md
-      - docs/guides/testing-python.md
-      - docs/guides/testing-java.md
-      - docs/guides/testing-java-migration.md
-      - docs/guides/testing-go.md
-      - docs/guides/testing-node.md
-      - docs/guides/distributing.md
-      - docs/guides/testing-faults.md
-      - docs/guides/testing-exploration.md
-      - docs/guides/testing-databases.md
-      - docs/guides/testing-containers.md
+  - Test kit and exploration:
+      - Guides:
+          - docs/guides/testing.md
+          - docs/guides/testing-python.md
+          - docs/guides/testing-java.md
+          - docs/guides/testing-java-migration.md
+          - docs/guides/testing-go.md
+          - docs/guides/testing-node.md
+          - docs/guides/distributing.md
+          - docs/guides/testing-faults.md
+          - docs/guides/testing-exploration.md
+          - docs/guides/testing-databases.md
+          - docs/guides/testing-containers.md
+      - Reference:
+          - docs/reference/test-brokers.md
+          - docs/reference/exploration.md
+          - docs/reference/exploration-results.md
+          - docs/reference/java.md
+          - docs/reference/test-server.md
+      - Internals:
+          - docs/internals/exploration.md
   - Guides:
       - Set up a broker:
           - docs/guides/single-node.md
@@ -74,11 +83,6 @@ nav:
       - docs/reference/container.md
       - docs/reference/metrics.md
       - docs/reference/python-api.md
-      - docs/reference/test-brokers.md
-      - docs/reference/exploration.md
-      - docs/reference/exploration-results.md
-      - docs/reference/test-server.md
-      - docs/reference/java.md
       - docs/reference/schema-registry.md
       - docs/reference/kafka-compatibility.md
       - docs/reference/clients.md
@@ -102,7 +106,6 @@ nav:
       - docs/internals/recovery.md
       - docs/internals/data-safety.md
       - docs/internals/bundle-cache.md
-      - docs/internals/exploration.md
       - docs/internals/testing.md
       - docs/internals/adr/README.md
       - SECURITY.md

@@ -337,101 +337,112 @@ _LOST: Final = (*_EARLY, "lost", "dropped_on_retry")
 _TWICE: Final = ("duplicates", "replayed", "redelivery")
 
 PLACEMENTS: Final[Mapping[str, Placement]] = {
-    "none": Placement(_none, "If the first run already commits ahead of a record, a second confirms that."),
+    "none": Placement(
+        _none,
+        "If the baseline already commits past an unfinished record, a second run without a fault confirms "
+        "that.",
+    ),
     "hold_output": Placement(
         _hold_output,
-        "Each output topic is held for 2 seconds at its first and last record. Unless its consumer commits "
-        "as it goes, the hold also lasts 6 seconds, which outlasts an automatic commit.",
+        "The broker waits 2 seconds before it stores the first record of an output topic. Another run "
+        "delays the last record. Unless the consumer commits promptly, that delay is 6 seconds, which "
+        "outlasts an automatic commit, and the first record gets it too.",
         tests=(NO_LOSS, COMMIT_ORDER),
         aims_at=_EARLY,
     ),
     "refuse_output": Placement(
         _refuse_output,
-        "The first and the last record of each output topic is refused, and every record "
-        "if its input is committed. That lasts until the service has stopped twice, or the test's body ends.",
+        "The broker refuses the first record of an output topic, and in another run the last. If the "
+        "service commits its input, a further run refuses every record until the service has stopped twice "
+        "or the test's body ends.",
         aims_at=_LOST,
     ),
     "redeliver": Placement(
         _before_last_record,
-        "The first commit after a delivery is refused, and the member loses its partitions. The last record "
-        "is withheld until it has joined again, so the test cannot end before the others come again.",
+        "The broker refuses the consumer's first commit and takes its partitions away. It withholds the "
+        "last record until the consumer has rejoined.",
         aims_at=_TWICE,
         redelivers=True,
     ),
     "take_partitions": Placement(
         _take_partitions,
-        "If a group commits as it goes, the commit of its last record is refused. So is its second commit, "
-        "if it joined before its first record was written.",
+        "If a group commits promptly, the broker refuses the commit of its last record. If it joined before "
+        "any input was written, another run refuses its second commit.",
         aims_at=_TWICE,
         redelivers=True,
     ),
     "rebalance_mid_batch": Placement(
         _rebalance_mid_batch,
-        "Each group is rebalanced after half of its input, and before its first record if it joined before "
-        "that was written. The rest waits, so the test cannot end before a heartbeat.",
+        "A group is rebalanced after half of its input, and the broker withholds the rest until then. If "
+        "the group joined before any input was written, another run rebalances it before its first record.",
         aims_at=("skipped", "never_returns"),
     ),
     "refuse_alone": Placement(
         _refuse_alone,
-        "Where output has the keys of its input, the first record whose key comes again is delivered without "
-        "those after it. Its output is refused once, and then the rest is released.",
+        "The broker delivers the input up to the first record whose key occurs again later, or else only "
+        "the first record. It refuses that record's output once, and then delivers the rest. This needs "
+        "output with the same keys as the input.",
         tests=(NO_LOSS, ORDER),
     ),
     "late_response": Placement(
-        _late_response, "The first record of each output topic gets its response 6 seconds late."
+        _late_response, "The broker stores the first record of an output topic, and responds 6 seconds late."
     ),
     "fail_calls": Placement(
         _from_first_call,
-        "From the first call after a delivery, all calls to its target fail for 6 seconds.",
+        "All calls to a server fail for 6 seconds, from the first call after a record is delivered.",
         aims_at=_LOST,
     ),
     "hold_calls": Placement(
         _hold_calls,
-        "One record is delivered alone, and its calls are held, as output is. So is the last call.",
+        "One record is delivered alone, and its calls are delayed for 2 seconds, or for 6 unless the "
+        "consumer commits promptly. Another run delays the last call.",
         tests=(NO_LOSS, COMMIT_ORDER),
         aims_at=_EARLY,
     ),
     "drop_call_response": Placement(
         _at_calls_of_first_record,
-        "Each of the last four calls for the first record succeeds, and its response is lost. So "
-        "do the last two before the first commit.",
+        "A call succeeds, but its response is lost. This is tried for each of the first record's last four "
+        "calls, and for the last two calls before the first commit.",
         aims_at=(*_TWICE, "stuck"),
     ),
     "fail_call": Placement(
-        _fail_call, "Each of those calls fails once, and so does the last call.", aims_at=(*_LOST, "stuck")
+        _fail_call,
+        "One call fails. This is tried for the same calls as `drop_call_response`, and for the last call.",
+        aims_at=(*_LOST, "stuck"),
     ),
     "rebalance_held": Placement(
         _rebalance_held,
-        "From the first call on, all are held until a second after the group's rebalance began.",
+        "All calls are delayed until one second after the group has begun to rebalance.",
     ),
     "crash": Placement(
         _before_last_record,
-        "A declared service gets SIGKILL at its first commit after a delivery, which is not stored. The last "
-        "record is withheld until it is back.",
+        "A declared service gets SIGKILL at its first commit, which is not stored. The broker withholds the "
+        "last record until the service is back.",
         redelivers=True,
     ),
     "crash_at_call": Placement(
         _at_calls_of_first_record,
-        "It gets SIGKILL after each call whose response `drop_call_response` loses.",
+        "A declared service gets SIGKILL after a call has succeeded. This is tried for the same calls as "
+        "`drop_call_response`.",
         aims_at=(*_LOST, *_TWICE, "stuck"),
     ),
     "crash_at_output": Placement(
         _at_output_without_input,
-        "A service without input in Kafka gets SIGKILL at its first record, which is not stored.",
+        "A service without Kafka input gets SIGKILL when it sends its first record, which is not stored.",
         aims_at=_LOST,
     ),
     "deploy": Placement(
         _before_last_record,
-        "A declared service gets SIGTERM while its first output or commit is in flight. The last record is "
-        "withheld until it is back.",
+        "A declared service gets SIGTERM while its first output or commit is in flight. The broker "
+        "withholds the last record until the service is back.",
     ),
     "deploy_at_call": Placement(
-        _from_first_call, "It gets SIGTERM while its first call is held for a second."
+        _from_first_call, "A declared service gets SIGTERM while its first call is delayed for a second."
     ),
     "restart_waiting": Placement(
         _after_the_test_of_a_process,
-        "After the test's body it is stopped, gets five [marked copies](#marked-copies), and is "
-        "started again.",
+        "After the test's body, a declared service is stopped. Five [marked copies](#marked-copies) are "
+        "written, and it is started again.",
         tests=(NO_LOSS, PROGRESS),
         checks=(NO_LOSS, ONCE, PROGRESS),
     ),
@@ -445,26 +456,27 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     ),
     "backlog": Placement(
         _nowhere,
-        "If it cannot get past a marked copy, it gets 600 plain ones instead.",
+        "If the service cannot process a marked copy, it gets 600 unmarked copies instead.",
         tests=(PROGRESS,),
         checks=(NO_LOSS, PROGRESS),
     ),
     "traffic": Placement(
         _after_the_test_of_a_process,
-        "After the test's body, a declared service gets a second instance, and 50 marked copies a second "
-        "for three seconds or until its group has rebalanced. It then gets 300 at once.",
+        "After the test's body, a second instance of a declared service starts. The service gets 50 marked "
+        "copies a second, for three seconds or until its group has rebalanced, and then 300 at once.",
         tests=(NO_LOSS, PROGRESS),
         checks=(NO_LOSS, ONCE, PROGRESS),
     ),
     "poison_progress": Placement(
         _at_inputs_of_service,
-        "The first batch of each input topic gets a value that cannot be decoded. Only progress is judged.",
+        "The first batch of each input topic gets a value that cannot be decoded, and the service must get "
+        "past it.",
         tests=(PROGRESS,),
         checks=(PROGRESS,),
     ),
     "partitions_progress": Placement(
         _at_inputs_of_service,
-        "Each input topic gets two more partitions. Only progress is judged.",
+        "Each input topic gets two more partitions, and the service must read them all.",
         tests=(PROGRESS,),
         checks=(PROGRESS,),
     ),
