@@ -1,4 +1,4 @@
-"""Exploration: reruns a passing test under faults, and judges each run by its ledger.
+"""Exploration: reruns a passing test under faults, and compares each run with a baseline run without one.
 
 Each step has a folder: `planning`, `running`, `observing`, `judging` and `reporting`. `front_ends` connects
 them to the test runners. docs/internals/exploration.md explains the model.

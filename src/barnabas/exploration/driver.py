@@ -1,6 +1,7 @@
 """The steps of an exploration and of a replay, which all front ends share.
 
-A front end has run the test once without a fault. It says how to run it again, and shows the result.
+A front end, such as pytest, has run the test once without a fault. It supplies a way to rerun the test, and
+shows the result.
 """
 
 from __future__ import annotations
@@ -32,10 +33,10 @@ class PassedTest:
     """A test or command that has passed without a fault.
 
     Attributes:
-        histories, seen: of that run.
-        rerun: runs it again. It may end the run as a failure once its last argument returns True.
+        histories, seen: the histories and request counts of the passing run.
+        rerun: runs the test again. It may end the run as a failure once its last argument returns True.
         show: prints a line while the runs are under way.
-        terminal: where a line of progress can be rewritten.
+        terminal: the terminal for a progress line, if there is one.
         is_one_test: no other test writes to its brokers.
     """
 
@@ -56,7 +57,7 @@ def explore(
     replay_command: Callable[[Fault], str],
     fault_name: Callable[[Fault], str] = attrgetter("option"),
 ) -> Summary:
-    """Plan the faults of a test, and run it with each."""
+    """Plan the faults for a test, and rerun the test with each."""
     lines: list[str] = []
 
     def show(text: str) -> None:

@@ -19,7 +19,9 @@ from barnabas.testing import arguments
 
 
 class Spelling(NamedTuple):
-    """How the user writes an option, with `{}` for its name, and what precedes a role and an acceptance."""
+    """How a front end spells options in messages: a template with `{}` for the name, and the prefixes of a
+    role and an acceptance.
+    """
 
     option: str
     role_option: str
@@ -46,16 +48,17 @@ _FILES: Final = {"barnabas.toml": ("explore",), "pyproject.toml": ("tool", "barn
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """What the user has asked for.
+    """The options of one exploration.
 
     Attributes:
         budget: the most planned runs of one test.
         timeout_s: a rerun may take this long plus twice the time of the first run.
         accepted: known findings, differences and gaps, which do not fail a test.
-        is_strict: any other difference or gap fails it.
+        is_strict: a difference or gap that is not accepted fails the test.
         is_verbose: each run is shown.
         file: the configuration file that was read.
-        unread_files: others below the working directory, where the front end cannot locate its tests.
+        unread_files: configuration files below the working directory that were not read, because the front
+            end cannot locate its tests.
     """
 
     spelling: Spelling
@@ -73,7 +76,9 @@ class Options:
 
     @property
     def mode(self) -> str:
-        """The line of a summary that says what its result means, and where options came from."""
+        """The summary line that says whether the exploration is strict, and which file
+        its options came from.
+        """
         strict = self.spelling.option.format("strict")
         mode = (
             "strict mode" if self.is_strict else f"not strict: differences and gaps fail only with {strict}"
@@ -91,7 +96,7 @@ def _texts(name: str, value: object) -> list[str]:
 
 
 def _check_spelling(project: Mapping[str, Any]) -> None:
-    """Refuse a table of pyproject.toml that is meant for us and would be ignored."""
+    """Refuse a misspelt Barnabas table in pyproject.toml, which would otherwise be ignored."""
     tools = dict(arguments.pairs("tool", project.get("tool")))
     arguments.fields("tool.barnabas", tools.pop("barnabas", None), ("explore",))
     wrong = [name for name in project if name in ("barnabas", "explore")]
@@ -164,7 +169,7 @@ def _files_below(start: Path) -> Iterator[Path]:
 
 
 def options_of_command(spelling: Spelling, words: Sequence[str], **given: Any) -> Options:
-    """As `parse_options`, where only a command's arguments can say which folder has the tests."""
+    """Call `parse_options` for a command, whose arguments are the only hint at the folder of its tests."""
     below = list(_files_below(Path.cwd()))
     paths = [Path(os.path.abspath(word)) for word in words]
     named = [file.parent for file in below if any(path.is_relative_to(file.parent) for path in paths)]
@@ -179,7 +184,7 @@ def parse_options(spelling: Spelling, folder: Path | None = None, **given: Any) 
     A given list adds to that of the file. Any other value replaces the file's, unless it is None.
 
     Args:
-        folder: of the test. The file is sought from there, and then from the working directory.
+        folder: the test's folder. The search for the file starts there, and then in the working directory.
     """
     in_file = (folder and _project_options(folder)) or _project_options(Path.cwd())
     merged: dict[str, Any] = {**_DEFAULTS, **in_file}

@@ -17,7 +17,7 @@ _INT32_MAX: Final = 2**31 - 1
 
 
 class ArgumentTypeError(InvalidArgumentError, TypeError):
-    """A TypeError that is also a ClientError and a ValueError."""
+    """An argument of the wrong type. Callers may catch it as TypeError, ClientError or ValueError."""
 
 
 def wrong_type(name: str, expected: str, value: object) -> NoReturn:

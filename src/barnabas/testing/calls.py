@@ -1,10 +1,12 @@
-"""The calls of a service to its database or another server: their faults, and their events in a history.
+"""Injects faults into a service's calls to its database or another server, and records those calls.
 
-A proxy and a library's wrapper of a data source both report here. A request is kept only as its size and a
-short hash. A call is *work* if it follows the delivery of a record, and its request was not seen before
-that. In a service without input, it is work if its request is new. Others, such as
-health checks, are *background*, at which an exploration aims no fault.
-Neither says anything about effects, which only the outcome shows.
+Both a proxy and a library's wrapper of a data source report their calls here. Only the size and a short hash
+of each request are kept.
+
+A *work* call follows the delivery of a record, and has a request that was not seen before the first delivery.
+In a service without Kafka input, any new request is work. All other calls, such as health checks, are
+*background* calls, which an exploration does not aim faults at. A call does not prove that anything was
+stored; only reading the store does.
 """
 
 from __future__ import annotations
@@ -29,20 +31,20 @@ if TYPE_CHECKING:
 _KEPT_MAX: Final = 10_000
 _LOGIN_CALLS_MAX: Final = 6
 _KILL_WAIT_S: Final = 1
-"""A service that is to be killed at a call must not first see its connection close."""
+"""How long a call waits for its service to be killed, so that the service never sees the connection close."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Call:
-    """One request, until the first byte of its response.
+    """One request of the service to a server, up to the first byte of the response.
 
     Attributes:
         connection: the id of the first call on its connection.
-        number: among the work calls to its target; 0 for a background call.
+        number: its position among the work calls to its target; 0 for a background call.
         is_new: its request was not seen before the first delivery.
-        opening: for one of a connection's first calls, the hash of its first request and the sizes of the
-            others so far. Logins have the same opening, although each has a random nonce.
-        fault: the one that hit it.
+        opening: identifies one of a connection's first calls by the hash of the first request and the sizes
+            of the later ones. All logins then look alike, although each has a random nonce.
+        fault: the fault that hit this call.
     """
 
     id: int
@@ -66,7 +68,7 @@ class Call:
 
 @dataclass(slots=True)
 class _Installed:
-    """A rule, the state that its `faults.Rule` shares, and the end of its duration once that has begun."""
+    """An installed rule for calls, with the state that `faults.Rule` shares and the time at which it ends."""
 
     kind: CallFault
     state: dict[str, Any]
@@ -95,10 +97,10 @@ class _Installed:
 
 
 class Calls:
-    """The calls of the services of one test broker or cluster. Any thread may use it.
+    """Tracks the calls that the services of one test broker or cluster make. Thread-safe.
 
     Attributes:
-        journal: of the exploration, if there is one.
+        journal: where the calls are recorded during an exploration.
         is_recording: False once the service has settled, so its calls at shutdown get no fault.
     """
 
@@ -157,11 +159,13 @@ class Calls:
     def begin(
         self, target: str, request: bytes, *, previous: Call | None = None, is_write: bool = False
     ) -> Call:
-        """Register a call, and wait while it is held. Unless its outcome is `fail`, `end` must follow.
+        """Register a call, and block while a fault delays it.
+
+        The caller must then call `end`, unless the call's outcome is `fail`.
 
         Args:
-            previous: the call before it on the same connection.
-            is_write: it is work even if its request was seen before.
+            previous: the preceding call on the same connection.
+            is_write: count it as a work call even if the same request was seen before.
         """
         if self.is_recording:
             self.observers.before_call(target)
@@ -221,7 +225,9 @@ class Calls:
             sleep(_KILL_WAIT_S)
 
     def forget(self, call: Call) -> None:
-        """Drop a request that never got a response, such as the goodbye of a protocol."""
+        """Discard a request that never got a response, such as a protocol's message to
+        close the connection.
+        """
         with self._changed:
             self._in_flight.pop(call.id, None)
 

@@ -37,7 +37,10 @@ def clear(
     *,
     has_elr: bool = True,
 ) -> None:
-    """Abort transactions; delete quotas, dynamic configs, ACLs, groups, and users and topics not `kept_*`."""
+    """Abort open transactions, and delete quotas, dynamic configs, ACLs, groups, users and topics.
+
+    The users and topics in the `kept_*` arguments stay.
+    """
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))
     _clear_configs(client, str(config.get(_MIN_ISR, 1)) if has_elr else None)
@@ -56,7 +59,11 @@ def clear(
 
 
 def _clear_configs(client: Cluster, min_isr: str | None) -> None:
-    """Delete the dynamic configs. With ELR, `min_isr` replaces the one that cannot be deleted (KIP-966)."""
+    """Delete the dynamic configs of brokers and groups.
+
+    With eligible leader replicas (KIP-966), `min.insync.replicas` cannot be deleted, so it is set to
+    `min_isr`.
+    """
     brokers = ["", *map(str, client.broker_ids())]
     resources = [configs.Resource(kind=ConfigResourceType.BROKER, name=name) for name in brokers]
     for resource in resources + configs.list_resources(client, [ConfigResourceType.GROUP]):

@@ -51,7 +51,10 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 
 
 def _methods(name: str) -> set[str]:
-    """Return all JSON-RPC method names; the slow-to-import `schemas.*` only if `name` is none of the rest."""
+    """Return all JSON-RPC method names.
+
+    The `schemas.*` methods are slow to import, so they are included only if `name` is not another method.
+    """
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")
     known |= {*_EXPLORE, *_OBSERVER}
@@ -85,7 +88,10 @@ def _from_json(name: str, value: object) -> Any:
 
 
 def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
-    """Read a property, or call a method with `params`. The entry named like its `*args` is unpacked."""
+    """Read a property, or call a method with `params`.
+
+    A parameter with the name of the method's `*args` is unpacked into them.
+    """
     method = member if callable(member) else lambda: member
     signature, positional = inspect.signature(method), []
     parameters = list(signature.parameters.values())
@@ -117,7 +123,7 @@ class _Started:
         return RemoteObserver(name) if self.kafka.is_explored else None
 
     def start_observer(self, observer: RemoteObserver) -> None:
-        """Observe through `observer`, and close the one that it replaces."""
+        """Start reading the outcome through `observer`, and close any earlier observer of the same name."""
         self.kafka.observe(observer.name, observer.read)
         for handle, other in list(self.observers.items()):
             if other.name == observer.name and other is not observer:

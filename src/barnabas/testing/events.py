@@ -1,4 +1,7 @@
-"""The lines of a test broker's history, which `recording` writes and `exploration` reads."""
+"""The events in a history, which is the log of what clients did on a test broker during one run.
+
+`recording` writes the events, and `exploration` reads them.
+"""
 
 import json
 from dataclasses import dataclass
@@ -14,10 +17,12 @@ Kind = Literal[
 ]  # fmt: skip
 
 Moment = Literal["", "before", "working", "held", "released", "after"]
-"""When an outcome is read: before the input, during the test, at the end of a hold, soon after, or last."""
+"""When a service's stores are read: before the input, during the test, at the end of a delay that a fault
+caused, soon after that, or at the end of the run.
+"""
 
 Source = Literal["", "tables", "requests", "function"]
-"""What reads an outcome: a proxy from its database or its HTTP traffic, or a function of the test."""
+"""Where the rows of an outcome come from: a proxied database, proxied HTTP requests, or a test's function."""
 
 POLLING: Final = (
     "Fetch",
@@ -27,15 +32,18 @@ POLLING: Final = (
     "StreamsGroupHeartbeat",
     "FindCoordinator",
 )
-"""How many of these a test sends depends on timing, so only the first is recorded and gets faults."""
+"""The APIs that clients send in a loop.
+
+Their number depends on timing, so only the first request is recorded and gets faults.
+"""
 
 HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
 
 STREAMS_ASSIGNOR: Final = "stream"
-"""The assignor of a join by Kafka Streams. That of any other member is `consumer`."""
+"""The assignor that a join event records for Kafka Streams. Other members are recorded as `consumer`."""
 
 OLD_TIMESTAMPS: Final = "old timestamps"
-"""The detail of a stored batch whose producer's state may expire at any time."""
+"""The `detail` of a stored batch with timestamps so old that its producer's state may expire at any time."""
 
 
 _OF_REQUEST: Final = {"api": "detail", "broker": "partition", "sequence": "offset"}
@@ -50,33 +58,35 @@ _RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
     "software": {"library": "detail"},
     "transaction": {"ending": "detail"},
 }
-"""By kind, the fields that a history's file and programs for earlier releases know by another name."""
+"""For each kind of event, the fields that have a different name in the history file and the released API."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """One line of a history. A field's value is also given under its released name, which is not read here.
+    """One event in a history, stored as one line.
+
+    Fields listed in `_RELEASED_NAMES` are also available under those names, for compatibility only.
 
     Attributes:
         topic: its topics, separated by spaces. Only a request, and a fault in one, can have several.
         topic_id: a hash, which changes when the topic is recreated.
         offset: a position in the partition, or -1 if unknown.
         end: the offset after the last delivered record.
-        count: of records, or of rows in their place.
+        count: the number of records, or of rows.
         transaction: the transactional id.
         detail: a remark for reports.
-        records: each key and its `value_hash`. A key is empty if it is null, and a hash unless it is
-            short text.
-        producer: what a batch's producer guarantees.
+        records: each record's key and `value_hash`. A null key is empty, and any key but short text is a
+            hash.
+        producer: the guarantees of the producer that sent a batch.
         target: the name of a proxy, a data source or an observer.
         is_service: the request came through the listener of a declared service.
-        number: its position in a `History`.
-        broker: its position in its cluster.
-        sequence: a request's number within its API, or a work call's within its target.
-        digest, size_bytes: of a call's request.
+        number: the event's position in a `History`.
+        broker: the broker's position in its cluster.
+        sequence: a request's number among those of its API, or a work call's among those to its target.
+        digest, size_bytes: the hash and size of a call's request.
         ending: how a transaction ended.
-        added, removed: each table and row by which a reading differs from the one before.
-        offsets: of the marked copies that show in a topic or table, once for each of its rows.
+        added, removed: the (table, row) pairs that changed since the previous reading of a store.
+        offsets: the offsets of the marked copies that were found in a topic or table, one entry for each row.
     """
 
     kind: Kind
@@ -126,7 +136,7 @@ class Event:
         return self.topic, self.partition
 
     def stored_fields(self) -> dict[str, object]:
-        """Return the fields of its line in a history."""
+        """Return the event's fields as they are written to the history file."""
         renamed = _RELEASED_NAMES.get(self.kind, {})
         return {
             name: value for name in Event.__slots__ if (value := getattr(self, name)) and name not in renamed
@@ -134,7 +144,10 @@ class Event:
 
 
 def parse_event(line: str | bytes) -> Event:
-    """Read one line of a history. A line that is torn, or has an unknown field, gives `truncated`."""
+    """Parse one line of a history.
+
+    An incomplete line, or one with an unknown field, gives a `truncated` event.
+    """
     try:
         fields = {**json.loads(line)}
         for name in fields.keys() & {"records", "added", "removed"}:

@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 
 _COPIED_BYTES_MAX: Final = 16 * 1024
 INSPECTED_BYTES_MAX: Final = 256 * 1024
-"""Except for fetches, a larger message has so many entries that inspecting it would stall the broker."""
+"""The size above which a message other than a fetch is not inspected, since that would stall the broker."""
 
 RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 DROPPED: Final = "dropped by a fault rule"
 _WITHHELD_DELAY_MS: Final = 50
-"""A consumer fetches again at once, so a response without its records must take some time."""
+"""Delays a Fetch response whose records were withheld, because the consumer would fetch again at once."""
 
 
 def _joined(parts: Sequence[Part]) -> bytes:
@@ -54,7 +54,7 @@ class FaultContext(RequestContext):
     """A request context that applies a fault rule to the response.
 
     Args:
-        failed: the response for the topic that an error rule took out of the request.
+        failed: the error response for the topic that an error rule removed from the request.
         completion: records the response in the history.
 
     Attributes:
@@ -155,7 +155,7 @@ class FaultContext(RequestContext):
             send()
 
     def mute(self, duration_ms: int) -> None:
-        """Hold the connection's next request."""
+        """Delay the connection's next request, as throttling does."""
         if self.connection.is_open:
             self._owner.muted_until[self.connection] = self.services.clock.monotonic_ms() + duration_ms
 

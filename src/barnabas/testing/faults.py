@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class InputMatch(TypedDict, total=False):
-    """The filters of `Match` for a fault that has its topic as an argument."""
+    """The filters of `Match` that remain for a fault which takes its topic as an argument."""
 
     client_id: str
     after: int
@@ -56,7 +56,7 @@ class CallMatch(TypedDict, total=False):
 
 
 def widen_existing(client: Cluster, topic: str, count: int) -> dict[str, int]:
-    """Add partitions to the topics that an `add_partitions` rule comes too late for; return their totals."""
+    """Apply an `add_partitions` rule to the topics that already exist, and return their partition counts."""
     totals = {
         one.name: len(one.partitions) + count
         for one in client.topics()
@@ -167,7 +167,7 @@ class Faults:
             node._advance_clock(arguments.seconds("seconds", seconds))
 
     def clear(self) -> None:
-        """Remove all rules, except the fault of an exploration."""
+        """Remove all rules, except a fault that an exploration installed."""
         installed = [(node, state) for node in self._nodes() for state in list(node._rules.values())]
         Rule([(node, state) for node, state in installed if "is_kept" not in state]).remove()
         if self._calls:

@@ -20,19 +20,29 @@ if TYPE_CHECKING:
 _ANY_GROUP: Final = ""
 _MEMBERS_MAX: Final = 10_000
 _WITHHELD_MS_MAX: Final = 10_000
-"""Far above the default heartbeat.interval.ms. It ends a wait for a group that never sends one."""
+"""The longest time for which records are withheld, in case the group never sends a heartbeat.
+
+It is far above the default heartbeat.interval.ms.
+"""
 
 _ELSEWHERE_WITHHELD_MS: Final = 4_000
-"""A broker that is not the coordinator sees no heartbeat, so it waits for one default interval."""
+"""How long a broker that is not the coordinator withholds records.
+
+It sees no heartbeats, so it waits for one default heartbeat interval.
+"""
 
 _WORKING_MS: Final = 1_000
-"""A consumer that has not committed gets this long for the records that it is to be sent again."""
+"""How long a consumer may work on its records without committing before its partitions are taken."""
 
 _KILLED_WORKING_MS: Final = 6_000
-"""The same for one that is killed, and so cannot finish its work. It outlasts an automatic commit."""
+"""As `_WORKING_MS`, for a consumer that will be killed. It is longer than the interval of
+automatic commits.
+"""
 
 _UNSEEN_WORKING_MS: Final = 7_000
-"""A coordinator that sees no delivery first waits for an automatic commit, which proves one."""
+"""How long a coordinator that cannot see deliveries waits for an automatic commit, which
+proves a delivery.
+"""
 
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
 COMMITS: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT)
@@ -53,7 +63,7 @@ class Replacements:
         self._members: dict[tuple[str, str], FaultRule] = {}
         self._has_epochs: dict[tuple[str, str], bool] = {}
         self._to_rewind: dict[tuple[str, str], bool] = {}
-        """Each with whether it has joined again."""
+        """The members that must re-read their records, each with whether it has rejoined."""
 
     def add(self, request: Any, rule: FaultRule, *, must_rewind: bool = False) -> None:
         member = request.group_id, request.member_id
@@ -64,7 +74,9 @@ class Replacements:
         keep(self._members, member, rule, _MEMBERS_MAX)
 
     def rule_for(self, key: int, request: Any) -> FaultRule | None:
-        """Follow a request, and return the rule that replaced its sender, if any."""
+        """Update the replaced members from a request, and return the rule that replaced
+        its sender, if any.
+        """
         if key == ApiKey.OFFSET_FETCH:
             for member, has_joined in list(self._to_rewind.items()):
                 if has_joined and member[0] in groups_in(request):
@@ -83,7 +95,9 @@ class Replacements:
         return self._members.get(member)
 
     def take_predecessors(self, key: int, request: Any) -> list[str]:
-        """Return the replaced members for which a JoinGroup without a member id would have to wait."""
+        """Remove and return the replaced members that a JoinGroup without a member id
+        would have to wait for.
+        """
         if key != ApiKey.JOIN_GROUP or request.member_id or request.group_instance_id:
             return []
         replaced = [member for group, member in self._members if group == request.group_id]
@@ -118,11 +132,11 @@ class ServiceMembers:
 
 
 class Withholding:
-    """Delivers a rule's `count` of records of a topic, and withholds the rest until it `is_over`.
+    """Lets a consumer fetch `rule.count` records of a topic, and withholds the rest until `is_over`.
 
     Attributes:
-        limit_ms: after the last allowed record, it is over by itself.
-        last_key: of the last record that it allowed.
+        limit_ms: the withholding ends by itself this long after the last allowed record.
+        last_key: the key of the last allowed record.
     """
 
     def __init__(self, rule: FaultRule, topic: str | None, limit_ms: int) -> None:
@@ -165,7 +179,7 @@ class Withholding:
 class BatchCut(Withholding):
     """Delivers some records of a topic, and withholds the rest until a group has rebalanced.
 
-    The test cannot end meanwhile, so the group lives until its next heartbeat.
+    The test cannot end while records are missing, so its consumer stays until its next heartbeat.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -178,7 +192,7 @@ class BatchCut(Withholding):
         return self._cut_ms is not None
 
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
-        """Follow a request; return whether it is a fetch to cut, or the heartbeat to rebalance at."""
+        """Return whether a request is a fetch to withhold records from, or the heartbeat to rebalance at."""
         if self.is_over or key == ApiKey.FETCH:
             return not self.is_over
         if key == ApiKey.OFFSET_FETCH:  # the only request in which every kind of group names its topics
@@ -206,10 +220,11 @@ class BatchCut(Withholding):
 
 
 class Replay(BatchCut):
-    """A `BatchCut` that is due at the first commit after a delivery, or else at a later heartbeat.
+    """A `BatchCut` that interrupts the consumer at its first commit after a delivery, or else at a later
+    heartbeat.
 
-    It ends when a member has joined again and looks up its offsets. A broker that is not the coordinator
-    ends it when a consumer fetches its first records again.
+    It ends when a member has rejoined and fetches its committed offsets. A broker that is not the coordinator
+    ends it when a consumer fetches the first records again.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -269,7 +284,9 @@ class Replay(BatchCut):
         )
 
     def interrupts_output(self) -> bool:
-        """Follow a Produce request of the service, and return whether it is the first after a delivery."""
+        """Return whether the service's current Produce request is its first after a delivery, and if so count
+        a hit.
+        """
         if self.is_over or self._rebalanced is not None or not self._has_delivered:
             return False
         self._rebalanced = _ANY_GROUP

@@ -1,6 +1,6 @@
 """The hooks with which a tool that reruns tests records a test broker, and controls its services.
 
-They are apart from the API for tests, because the test server offers all of that to other languages.
+They are separate from the API for tests, because the test server exposes all of that API to other languages.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class Recording(Protocol):
-    """Is notified when one of the test's waits is over, and when its body ends."""
+    """A listener that is notified when one of the test's waits ends, and when the test's body ends."""
 
     def read_early(self) -> None: ...
     def settle(self) -> None: ...
@@ -40,9 +40,10 @@ class Hooks:
     """The `hooks` of one broker or cluster.
 
     Attributes:
-        trials: entered once the brokers run, before the seed, so that they can change that input.
-        on_report: gets each report that the test asks for.
-        why_give_up: ends the test's waits by returning a reason.
+        trials: context managers that are entered after the brokers start and before the seed is written, so
+            that a fault can change the seeded input.
+        on_report: called with each report that the test requests.
+        why_give_up: polled during the test's waits, which fail if it returns a reason.
     """
 
     def __init__(self, kafka: KafkaBase) -> None:
@@ -76,7 +77,7 @@ class Hooks:
             journal.write(event)
 
     def running_services(self) -> list[Service]:
-        """Return those that the test has not stopped."""
+        """Return the declared services that the test has not stopped."""
         return [service for service in self.services if not service._is_stopped.is_set()]
 
     def signal_services(self, *, is_kill: bool) -> None:
@@ -92,7 +93,7 @@ class Hooks:
 
 
 def add_rule(faults: Faults, action: str, /, **fields: Any) -> Rule:
-    """Install any kind of fault, also one that has no method."""
+    """Install a fault of any kind, including those for which `Faults` has no method."""
     return faults._add(action, **fields)
 
 
@@ -101,7 +102,11 @@ def combined(rules: Iterable[Rule]) -> Rule:
 
 
 def mark_rule(rule: Rule, flag: Literal["is_kept", "is_prolonged"]) -> None:
-    """Make a rule outlast `faults.clear` and restarts, or its own duration."""
+    """Set a flag on a rule.
+
+    `is_kept` makes it survive `faults.clear` and restarts, and `is_prolonged` makes it last beyond its own
+    duration.
+    """
     for _, state in rule._installed:
         state[flag] = True
 
@@ -116,7 +121,7 @@ def end_rule(rule: Rule) -> bool:
 
 
 def count_requests(node: Node) -> dict[str, int]:
-    """Return the requests from now on by API. The counts are complete after `end_count`."""
+    """Start counting requests by API, and return the counts. They are complete only after `end_count`."""
     return node._count_requests()
 
 
@@ -127,5 +132,8 @@ def end_count(node: Node) -> None:
 
 
 def record_history(node: Node, recorder: Mapping[str, object] | None) -> None:
-    """Make a broker write a history across its restarts, given the arguments of a `Recorder`. None stops."""
+    """Make a broker record a history, also across restarts.
+
+    Pass the arguments of a `Recorder`, or None to stop recording.
+    """
     node._record(recorder)

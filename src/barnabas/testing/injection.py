@@ -142,8 +142,9 @@ class Incoming:
     """A client's request, as fault rules see it.
 
     Attributes:
-        request: decoded; None if nothing needs that, or if the ordinary path has to refuse it.
-        completion: records its response in the history.
+        request: the decoded request; None if nothing needs it, or if the ordinary request path must reject
+            it.
+        completion: records the response in the history.
     """
 
     services: Services
@@ -167,7 +168,9 @@ class Incoming:
 
     @cached_property
     def end_offsets(self) -> dict[tuple[str, int], int]:
-        """By existing partition, the offset after the records that a request would store or commit."""
+        """Return the offset after the records that a request would store or commit, for each existing
+        partition.
+        """
         found, image = {}, self.services.image
         if self.key != ApiKey.PRODUCE:
             for topic in self.request.topics:
@@ -212,9 +215,10 @@ class Incoming:
 
 
 class FaultDispatcher(Dispatcher):
-    """A dispatcher that passes a request to the first fault rule that fires, and has the means to inject it.
+    """A dispatcher that passes each request to the first fault rule that fires.
 
-    The internal listener is exempt, except from the faults that change a topic's input.
+    Its methods are the actions from which faults are built. Requests on the internal listener get only the
+    faults that change a topic's input.
 
     Attributes:
         reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
@@ -246,7 +250,7 @@ class FaultDispatcher(Dispatcher):
         self._service_members = previous._service_members
 
     def record(self, history: Mapping[str, Any] | None) -> None:
-        """Write a history from now on, given the arguments of a `Recorder`. None stops."""
+        """Start recording a history, given the arguments of a `Recorder`, or stop if given None."""
         if self._recorder:
             self._recorder.close()
             self._recorder = None
@@ -407,7 +411,9 @@ class FaultDispatcher(Dispatcher):
         incoming.connection.close(DROPPED)
 
     def hold(self, incoming: Incoming, rule: FaultRule, end_ms: int) -> None:
-        """Serve a Produce request once the hold or its rule ends. Without its producer it is lost."""
+        """Delay a Produce request until the hold or its rule ends. It is dropped if its
+        producer disconnects.
+        """
         self._note_batches("held", incoming.connection, incoming.header, incoming.request)
         if incoming.request.acks == 0:  # its producer has moved on, and may disconnect
             incoming.connection.outlive_peer()
@@ -489,7 +495,9 @@ class FaultDispatcher(Dispatcher):
         return frame if header.api_key == ApiKey.METADATA else _encoded(header, request)
 
     def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
-        """Record and change the input that the test's helper methods write, and return the new frame."""
+        """Record the input that the test's helper methods write, apply input faults, and return the new
+        frame.
+        """
         rules = [rule for rule in self._rules.values() if rule.kind.changes_input]
         if not (self._rules or self._recorder):
             return frame
@@ -549,7 +557,9 @@ class FaultDispatcher(Dispatcher):
         return rule
 
     def fail(self, incoming: Incoming, rule: FaultRule, code: ErrorCode, is_whole: bool = False) -> None:
-        """Respond with an error for the rule's topics, or with `is_whole` for all of the request."""
+        """Respond with an error for the topics that the rule matches, or with `is_whole` for the whole
+        request.
+        """
         connection, header, request = incoming.connection, incoming.header, incoming.request
         key, version = header[:2]
         services, served = self.services, self._served_version(key, version)

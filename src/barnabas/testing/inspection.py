@@ -31,7 +31,7 @@ _STRICT_ADVICE: Final = (
 
 Offsets = Mapping[tuple[str, int], int]
 _Verdicts = dict[tuple[str | None, str | None, int | None], Diagnosis]
-"""By client id, topic and partition: the diagnosis of the group that reads it."""
+"""The diagnosis of each consumer's group, by client id, topic and partition."""
 
 
 def missing_topic(name: str, client: Cluster) -> str | None:
@@ -64,7 +64,11 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """Return a share group's start offsets. They can trail, so a partition without lag gets its log end."""
+    """Return a share group's start offsets.
+
+    A start offset can trail the acknowledgements, so the log end offset is returned for a partition without
+    lag.
+    """
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
     return {
@@ -109,7 +113,7 @@ def _collector(client: Cluster, nodes: Sequence[Node]) -> Collector:
 def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Collection[str]) -> str | None:
     """Describe why a group would miss a record that is written now, or return None if it would not.
 
-    A member that starts at the end has fixed its position only once it fetches.
+    A member that starts at the end of the log has a fixed position only once it has fetched.
     """
     try:
         info = groups.describe_group(client, group)
@@ -145,7 +149,10 @@ def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Coll
 def why_stuck(
     nodes: Sequence[Node], connect: Callable[[], Cluster], group: str, topics: Collection[str]
 ) -> list[str]:
-    """Return the lines that explain a group's problems, however brief; none in an outage."""
+    """Return lines that explain a group's problems, even ones that have just begun.
+
+    None are returned during an outage.
+    """
     try:
         with connect() as client:
             diagnosis = diagnose(_collector(client, nodes).collect(group, topics=topics), 0)
@@ -177,7 +184,11 @@ def _finding_lines(
 
 
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
-    """Sort names: used only by this test, also by earlier tests, then the rest; each by latest use first."""
+    """Sort names for the report: those that only this test used, those that earlier tests used too, and the
+    rest.
+
+    Within each class, the most recently used comes first.
+    """
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
     return sorted(names, key=lambda name: ranks.get(f"{kind} {name}", (2, 0)))
 
@@ -227,7 +238,10 @@ def _fetch_lines(
     used: Mapping[str, bool],
     verdicts: _Verdicts,
 ) -> Iterator[str]:
-    """Yield each connection's position. For a group's member, only the diagnosis explains it."""
+    """Yield a report line with each connection's fetch position.
+
+    A group member's line refers to the diagnosis of its group.
+    """
     by_topic: dict[str, list[Mapping[str, Any]]] = {}
     for fetch in reversed(fetches):
         by_topic.setdefault(fetch["query"]["topic"], []).append(fetch)
@@ -258,9 +272,9 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Return a fetch's error, or the position of a consumer that is in no group and so has no diagnosis.
+    """Return a fetch's error, or explain the position of a consumer without a group.
 
-    `explained` is `explain`'s result, without faults or ACLs.
+    `explained` is the result of the `explain` command, which ignores faults and ACLs.
     """
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}

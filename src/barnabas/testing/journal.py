@@ -1,4 +1,4 @@
-"""The test process's side of a history, to which it appends the calls and exits of a service."""
+"""Lets the test process follow a history, and append a service's calls and exits to it."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ class Tail:
 
 
 class Journal:
-    """Appends events from any thread, within the limits of a `Recorder`.
+    """Appends events to a history from any thread, within the size limits of a `Recorder`.
 
     Attributes:
-        is_used: whether it has written any.
-        has_input: False if the service reads no topic, so that its work follows no delivery.
+        is_used: whether any event has been written.
+        has_input: False if the service reads no topic, so its work does not wait for a delivery.
     """
 
     def __init__(self, path: Path, *, has_input: bool = True) -> None:

@@ -16,10 +16,10 @@ INVALID_PARAMS: Final = -32602
 SERVER_ERROR: Final = -32000
 
 LINE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Above the largest Produce request in base64."""
+"""The longest accepted line, which is above the size of the largest Produce request in base64."""
 
 CALLS_MAX: Final = 1000
-"""Each call in progress has a thread."""
+"""The most calls in progress at once. Each takes a thread."""
 
 Response = dict[str, Any]
 

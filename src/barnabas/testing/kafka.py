@@ -282,7 +282,7 @@ class KafkaBase:
     def recover(self) -> None:
         """Resume or restart every broker that is down or has changed settings, and remove the fault rules.
 
-        The settings are the declared ones again. Data stays.
+        The settings return to those that the broker was created with. Data stays.
         """
         for node in self.brokers:
             node.resume()
@@ -446,7 +446,10 @@ class KafkaBase:
         return client
 
     def _wait(self, obstacle: Callable[[Cluster], object], timeout: float) -> None:
-        """Poll until `obstacle` returns a false value, even through outages that another thread causes."""
+        """Poll until `obstacle` returns a false value.
+
+        Keep polling through outages that another thread causes.
+        """
 
         def attempt() -> object:
             if self.hooks.why_give_up and (reason := self.hooks.why_give_up()):
@@ -525,7 +528,7 @@ class KafkaBase:
             headers: a dict, or pairs of name and value as in `ConsumedRecord.headers`.
             partition: by default chosen from the key, and 0 without a key.
             timestamp_ms: by default the broker's time.
-            partitioner: "java" or "librdkafka", whose way to choose by key is used.
+            partitioner: "java" or "librdkafka": choose the partition for a key as that client does.
         """
         fields = {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
         shared = Record.of(fields | {"partitioner": partitioner})
@@ -609,7 +612,9 @@ class KafkaBase:
         self._read_early()
 
     def _read_early(self) -> None:
-        """Let an exploration read the outcome, since a test may clean up once its wait is over."""
+        """Let an exploration read the service's stores now, because a test may empty them once its wait is
+        over.
+        """
         if self.hooks.recording:
             self.hooks.recording.read_early()
 
@@ -674,10 +679,11 @@ class KafkaBase:
         await in_thread(partial(self.wait_until_reading, group, *topics, timeout=timeout))
 
     def proxy(self, address: str, name: str | None = None) -> str:
-        """Put a TCP proxy before a database or another server, and return the address for the service.
+        """Put a TCP proxy in front of a database or another server, and return the address to give the
+        service.
 
-        While exploring, the outcome includes its HTTP requests, or the tables of a PostgreSQL or MySQL URL.
-        To read those, this logs in with the URL's credentials.
+        An exploration compares the HTTP requests that pass the proxy, or the tables of a PostgreSQL or MySQL
+        URL. To read those tables, it logs in with the URL's credentials.
 
         Args:
             address: HOST:PORT, or a URL. The result is the same text with the proxy's host and port.
@@ -696,10 +702,11 @@ class KafkaBase:
         """Tell an exploration how to read what the service leaves behind. Call it before the input is sent.
 
         Args:
-            name: for reports. That of a proxy replaces what the proxy reads.
+            name: shown in reports. If it is a proxy's name, `function` is called instead of reading that
+                proxy's database or requests.
             function: returns a list of rows, or a dict in which each list is a table and each other entry is
-                a row. It is called only while exploring, several times, and on other threads. A path stands
-                for the tables of that SQLite file.
+                a row. It is called only while exploring, several times, and on other threads. Pass a path
+                instead to read the tables of that SQLite file.
         """
         self.brokers  # noqa: B018 - raises if not started
         if not arguments.text("name", name):
@@ -720,8 +727,8 @@ class KafkaBase:
     ) -> Service:
         """Start the service under test as a process, which runs until the broker closes.
 
-        It gets a listener of its own: in KAFKA_BOOTSTRAP_SERVERS, and wherever `command` or `env` has
-        `bootstrap_servers`. Raises StartupError if the command cannot be run.
+        The service connects through a listener of its own. That address is in KAFKA_BOOTSTRAP_SERVERS, and
+        replaces `bootstrap_servers` in `command` and `env`. Raises StartupError if the command cannot be run.
         """
         self.hooks.services.append(service := Service(self, command, env, cwd))
         return service
@@ -754,28 +761,36 @@ class KafkaBase:
         return self.hooks.recording is not None
 
     def declare_service(self, groups: Sequence[str]) -> None:
-        """Tell an exploration that a service in this process has these groups, and outlives the test."""
+        """Tell an exploration that these groups belong to a service in this process, which keeps running
+        after the test's body.
+        """
         names = [arguments.text("each of groups", group) for group in arguments.items("groups", groups)]
         for group in names or [""]:
             self.hooks.note(Event(kind="declared", group=group))
 
     def settle(self) -> None:
-        """End the test's body. While exploring, wait for a declared service, and read the outcome."""
+        """Mark the end of the test's body.
+
+        During an exploration, wait for a declared service to catch up, and then read its stores.
+        """
         if self.hooks.recording:
             self.hooks.recording.settle()
 
     def begin_call(self, target: str, request: str) -> dict[str, object]:
-        """Report a call that passes no proxy. Return its `call` number and the `action` that faults order."""
+        """Report the start of a call that does not go through a proxy.
+
+        Return its `call` number, and the `action` that the caller must take to inject a fault.
+        """
         data = arguments.text("request", request).encode(errors="replace")
         call = self.hooks.calls.begin(arguments.text("target", target), data, is_write=True)
         return {"call": call.id, "action": call.outcome}
 
     def is_down(self, target: str) -> bool:
-        """Return whether a fault now fails every call to a target, so that no connection to it may work."""
+        """Return whether a fault is simulating an outage of a target, so that connections to it must fail."""
         return self.hooks.calls.is_down(arguments.text("target", target))
 
     def end_call(self, call: int, has_succeeded: bool = True) -> None:
-        """Report the end of a call of `begin_call` whose action was not `fail`."""
+        """Report the end of a call that `begin_call` started. Omit this if its action was `fail`."""
         self.hooks.calls.end(
             arguments.integer("call", call), has_succeeded=arguments.flag("has_succeeded", has_succeeded)
         )
@@ -876,7 +891,7 @@ class KafkaCluster(KafkaBase):
         self._warnings = warn_of_ignored(ignored | hidden, changes.keys() & (unused | hidden).keys())
 
     def recover(self) -> None:
-        """As for a broker. The controller's settings are also the declared ones again."""
+        """Recover as `KafkaBroker.recover` does, and also restore the controller's original settings."""
         super().recover()
         if self._controller._changes:
             self._controller._restart({})
@@ -895,7 +910,9 @@ class KafkaCluster(KafkaBase):
         return "\n".join(f"--- {name} ---\n{text}" for name, text in logs)
 
     def _wait_for_metadata(self, *changed: Node) -> None:
-        """Fence the stopped ones of these nodes, and wait until every running broker sees their state."""
+        """Fence those of `nodes` that are stopped, and wait until every running broker sees each node's
+        state.
+        """
         assert self._controller._process is not None
         for node in changed:
             if not node.is_running:

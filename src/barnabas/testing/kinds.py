@@ -1,8 +1,8 @@
-"""The one table of the kinds of faults.
+"""Defines every kind of fault. Each class holds a fault's arguments and description, and injects it.
 
-A class has a fault's arguments and description, and injects it. `Faults`, the test server, `barnabas faults`
-and the libraries of other languages derive from the table. An instance is the state of one rule in one
-broker. Where exploration places a fault is in `exploration/planning/placement.py`.
+`Faults`, the test server, `barnabas faults` and the libraries for other languages are derived from these
+classes. An instance holds the state of one rule in one broker. `exploration/planning/placement.py` decides
+where an exploration places each fault.
 """
 
 from __future__ import annotations
@@ -28,21 +28,25 @@ if TYPE_CHECKING:
 FILTERS: Final = ("topic", "client_id", "group", "after", "times", "probability", "seed")
 REQUIRED: Final = ...
 REQUESTS: Final = "requests"
-"""The kind of exploration that consists of the faults that clients retry."""
+"""The name of the exploration kind that contains the faults which clients retry."""
 
 _FIRST_REFUSAL_MS: Final = 200
-"""A service that does not wait for its output then always commits first, and so has one cause in each run."""
+"""Delays the first refusal, so that a service that does not wait for its output always commits before it.
+Every run then reports the same cause.
+"""
 
 _STOPPING_MS: Final = 1_000
 """How long a request or call stays in flight after its service was sent a signal."""
 
 _ALONE_MS_MAX: Final = 5_000
-"""It ends the wait for a service that collects records, and for a cluster's other broker to refuse."""
+"""The longest time for which `refuse_alone` withholds input. It is reached if the service waits for more
+records, or if another broker of the cluster refuses the output.
+"""
 
 _DELIVER_ONE_MS_MAX: Final = 30_000
 _GAP_OFFSETS: Final = 3
 _UNDECODABLE: Final = b"\xff\xfe\x00 poison"
-"""Neither UTF-8 nor JSON, Protobuf or the framing of a schema registry."""
+"""Bytes that are invalid as UTF-8, JSON, Protobuf and a schema registry's framing."""
 
 _UNKNOWN_SCHEMA: Final = b"\x00\x7f\xff\xff\xff"
 
@@ -52,8 +56,8 @@ class Argument:
     """A parameter of a fault.
 
     Attributes:
-        option: its help, if the command line has it as an option.
-        bounds: of a number.
+        option: its help text, if it is an option on the command line.
+        bounds: the allowed range of a number.
     """
 
     name: str
@@ -73,20 +77,20 @@ _SECONDS: Final = Argument("seconds", float, bounds=(0, 86_400))
 
 
 class FaultKind:
-    """What a fault does unless its class says otherwise. A subclass's docstring is its help.
+    """The base class of all faults, with their default behaviour. A subclass's docstring is its help text.
 
     Attributes:
         errors: the APIs that it matches, each with its error; empty if `api` is an argument.
-        times: the default of that filter.
-        responds: the client gets the response to a request that it lets the broker handle.
+        times: the default of the `times` filter.
+        responds: whether the client gets a response when the broker handles the request.
         changes_input: it also applies to the test's helper methods.
         explored_as: its name among the kinds of exploration, if any.
         is_retried: clients retry after it, so the application should never notice.
-        only_delays: nothing fails, unless the application or the test loses patience.
-        signal: what a declared service is sent when it hits.
+        only_delays: nothing fails unless the application or the test times out.
+        signal: the signal that a declared service gets when the fault hits.
         variant_of: the faults whose acceptances also cover it.
         is_once: exploration injects it into one request, unless it says `times=all`.
-        file: where the test brokers of 0.8.0 and earlier look for it. A new kind has none.
+        file: the file in which test brokers of 0.8.0 and earlier look for the fault. Empty for a new kind.
     """
 
     action: ClassVar[str]
@@ -114,23 +118,25 @@ class FaultKind:
         return round((self.rule.seconds or 0) * 1000)
 
     def fires(self, incoming: Incoming) -> bool:
-        """Follow a request of one of its APIs, and return whether `inject` gets it."""
+        """Inspect a request of one of the fault's APIs, and return whether to pass it to `inject`."""
         is_due = self.rule.has_reached_record(incoming) and self.rule.is_aimed_at(incoming)
         return self.rule.fires(incoming.header.client_id, incoming.topics, incoming.groups, is_due=is_due)
 
     def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
-        """Handle a request, by default with its error, or else in the ordinary way."""
+        """Apply the fault to a request. By default, return the fault's error, or handle the request normally
+        if it has none.
+        """
         if error := self.rule.errors[incoming.key]:
             broker.fail(incoming, self.rule, error)
         else:
             broker.serve(incoming, self.rule)
 
     def alter(self, _context: FaultContext, _response: Any) -> bool:
-        """Change the response to a request that it fired at, and return whether it did."""
+        """Optionally change the response to a request that the fault fired at. Return whether it changed."""
         return False
 
     def finish(self, context: FaultContext, send: Callable[[], None]) -> None:
-        """Send that response, or do something else instead."""
+        """Send the response to a request that the fault fired at. A subclass may drop or delay it."""
         context.send_later(context.delay_ms, send)
 
 
@@ -145,7 +151,7 @@ class Delay(FaultKind):
 
 
 class Throttle(FaultKind):
-    """Respond with a throttle time, and hold the connection's next request that long."""
+    """Respond with a throttle time, and delay the connection's next request for that long."""
 
     action, arguments = "throttle", (_API, _SECONDS)
 
@@ -228,7 +234,9 @@ _BUT_GROUP: Final = tuple(name for name in FILTERS if name != "group")
 
 
 class HoldOutput(FaultKind):
-    """From the first produce request on, store none for this long. A commit meanwhile comes too early."""
+    """Delay all produce requests for this long, counted from the first. A service that commits meanwhile has
+    committed too early.
+    """
 
     action = explored_as = "hold_output"
     arguments, filters = (replace(_SECONDS, default=2),), (*_BUT_GROUP, "from_record")
@@ -269,7 +277,9 @@ def _replace_member(broker: FaultDispatcher, incoming: Incoming, rule: FaultRule
 
 
 class TakePartitions(FaultKind):
-    """Treat a member that commits as replaced until it rejoins, so that it reads records again. Once."""
+    """Refuse a member's commits until it rejoins, so that it reads its records again. By default this happens
+    once.
+    """
 
     action = explored_as = "take_partitions"
     filters, errors = (*FILTERS, "from_record"), dict.fromkeys(COMMITS, ErrorCode.ILLEGAL_GENERATION)
@@ -294,7 +304,9 @@ class _Withholds(FaultKind):
 
 
 class DeliverOne(_Withholds):
-    """Deliver one record, and withhold all others until the rule is removed. It prepares a hold of calls."""
+    """Deliver one record, and withhold all others until the rule is removed. Exploration uses it to delay the
+    calls of a single record.
+    """
 
     action, arguments, filters = "deliver_one", (Argument("records", int, 1),), ()
     errors: ClassVar = {ApiKey.FETCH: ErrorCode.NONE}
@@ -332,7 +344,9 @@ class RebalanceMidBatch(_Withholds):
 
 
 class Redeliver(RebalanceMidBatch):
-    """Deliver some records of a topic, refuse their commit, and withhold the rest until they come again."""
+    """Deliver some records of a topic, refuse their commit, and withhold the rest until the consumer rejoins
+    to read them again.
+    """
 
     action, explored_as, file = "redeliver", TakePartitions.explored_as, "fault-4"
     variant_of: ClassVar[tuple[str, ...]] = (TakePartitions.action,)
@@ -352,7 +366,9 @@ class Redeliver(RebalanceMidBatch):
             self.interrupt(broker, incoming)
 
     def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
-        """Handle the first commit after the delivery, or a heartbeat if that comes first."""
+        """Interrupt the consumer at its first commit after the delivery, or at a heartbeat if that comes
+        first.
+        """
         _replace_member(broker, incoming, self.rule)
 
 
@@ -367,7 +383,7 @@ class Crash(Redeliver):
 
 
 class CrashAtOutput(FaultKind):
-    """Kill the declared service at a produce request, which is not stored. Once."""
+    """Kill the declared service at a produce request, without storing it. By default this happens once."""
 
     action, explored_as, signal, times = "crash_at_output", Crash.explored_as, "SIGKILL", 1
     filters: ClassVar[tuple[str, ...]] = _BUT_GROUP
@@ -401,7 +417,9 @@ class Deploy(Redeliver):
 
 
 class RefuseAlone(_Withholds):
-    """Deliver only the first records of an input topic, refuse the output of the last once, and go on."""
+    """Deliver the first records of an input topic, refuse the output of the last of them once, and then
+    deliver the rest.
+    """
 
     action = explored_as = "refuse_alone"
     arguments = (_TOPIC, Argument("input"), Argument("records", int, 1, "How many to deliver.", (1, 2**31)))
@@ -440,10 +458,11 @@ class LateResponse(Delay):
 
 
 class OddInput(FaultKind):
-    """Input that a topic's contract may rule out.
+    """A fault that adds unusual input, which some topics never have in production.
 
     Attributes:
-        unusual: what the topic then has, and `inserted`, what goes before a record.
+        unusual: describes the unusual input, for reports.
+        inserted: describes what is inserted before a record.
     """
 
     arguments: ClassVar[tuple[Argument, ...]] = (_TOPIC,)
@@ -454,7 +473,7 @@ class OddInput(FaultKind):
     inserted: ClassVar[str] = ""
 
     def batches(self, _model: Record, _now_ms: int) -> Iterator[bytes]:
-        """Yield the batches that go before a record."""
+        """Yield the batches to insert before a record."""
         yield from ()
 
     def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
@@ -538,27 +557,29 @@ class CallFault(FaultKind):
 
 
 class FailCalls(CallFault):
-    """From the first call through a proxy on, fail each for this long, as in an outage of its server."""
+    """Fail all calls through a proxy for this long, counted from the first, as in an outage of its server."""
 
     action, outcome = "fail_calls", "fail"
     arguments, filters = (replace(_SECONDS, default=6),), ("target", "after")
 
 
 class HoldCalls(CallFault):
-    """From the first call through a proxy on, forward none for this long."""
+    """Delay all calls through a proxy for this long, counted from the first."""
 
     action, only_delays = "hold_calls", True
     arguments, filters = (replace(_SECONDS, default=2),), ("target", "after")
 
 
 class DropCallResponse(CallFault):
-    """Forward a call through a proxy, then close its connection instead of returning the response. Once."""
+    """Forward a call through a proxy, then close its connection instead of returning the response. By default
+    this happens once.
+    """
 
     action, outcome, times = "drop_call_response", "drop_response", 1
 
 
 class FailCall(CallFault):
-    """Close the connection of a call through a proxy without forwarding it. Once."""
+    """Close the connection of a call through a proxy without forwarding it. By default this happens once."""
 
     action, outcome, times = "fail_call", "fail", 1
 
@@ -571,7 +592,7 @@ class CrashAtCall(CallFault):
 
 
 class DeployAtCall(CallFault):
-    """Ask the declared service to stop while a call is held."""
+    """Send SIGTERM to the declared service while one of its calls is delayed."""
 
     action, explored_as, signal, times = "deploy_at_call", Deploy.explored_as, "SIGTERM", 1
 
@@ -588,7 +609,7 @@ class RebalanceHeld(CallFault):
 
 
 class Backlog(FaultKind):
-    """After the test's body, write copies of a topic's records. A script of exploration injects it."""
+    """After the test's body, write copies of a topic's records. A script in `staging` does the writing."""
 
     action = explored_as = "backlog"
     arguments = (_TOPIC, Argument("records", int, 600, "How many.", (1, 100_000)))
@@ -617,7 +638,7 @@ class Traffic(Backlog):
 
 
 class NoFault(FaultKind):
-    """Judge a run as it is."""
+    """Inject nothing, and judge the run as it is."""
 
     action, explored_as, filters = "none", HoldOutput.explored_as, ()
     only_delays, variant_of, file = True, ("hold_output", "refuse_output"), "fault-3"
@@ -642,4 +663,4 @@ ALL_KINDS: Final = METHODS | _by_action(
     Crash, CrashAtCall, CrashAtOutput, Deploy, DeployAtCall, RestartWaiting, RebalanceHeld, Backlog,
     MarkedBacklog, Traffic, PoisonProgress, PartitionsProgress, DeliverOne, NoFault,
 )  # fmt: skip
-"""Those, and the ones that only exploration has."""
+"""Every fault, including those that only exploration uses."""

@@ -1,6 +1,7 @@
 """Notes where a test's clients got a more lenient response than Apache Kafka gives, for the failure report.
 
-A request only makes a leniency possible. It counts once the client has been sent a response without errors.
+A request can only make a leniency possible. The leniency is recorded when that request gets a response
+without errors.
 """
 
 from __future__ import annotations
@@ -36,11 +37,13 @@ _ADMIN_APIS: Final = (
     ApiKey.ALTER_PARTITION_REASSIGNMENTS,
 )
 _PENDING_MAX: Final = 64
-"""Requests of one connection that await a response. One with acks=0, or a dropped one, never gets any."""
+"""The most requests tracked per connection, since a dropped request or one with acks=0
+never gets a response.
+"""
 
 
 class _Possible(NamedTuple):
-    """A leniency that a request meets if it succeeds.
+    """A leniency that will be recorded if its request succeeds.
 
     Attributes:
         topic: only errors of this topic rule it out; by default, any error does.
@@ -53,10 +56,11 @@ class _Possible(NamedTuple):
 
 
 class Leniencies:
-    """Matches the requests and responses of one broker against what strict mode would change.
+    """Detects the responses of one broker that strict broker mode would change.
 
     Attributes:
-        test_defaults: the settings that have a test broker's default. Strict mode keeps any other value.
+        test_defaults: the settings that still have a test broker's default. Strict broker mode would not
+            change the others.
         waking: the connection whose next request is completing its parked fetch at this moment.
     """
 

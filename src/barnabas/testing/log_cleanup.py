@@ -11,7 +11,10 @@ from barnabas.storage.retention import RetentionRules, expired_by_size, expired_
 
 
 def pending_cleanup(services: Services, *, compacts: bool = True) -> Iterator[str]:
-    """Start due retention and roll compacted logs' old segments; yield a message per log with work left."""
+    """Start any retention that is due, and roll the old active segments of compacted logs.
+
+    Yield a message for each log that still has cleanup to do.
+    """
     logs, now_ms = services.logs, services.timeline.expiry_ms()
     rules = RetentionRules.at_present(
         services.timeline, trusts_future=logs.registry.config.trusts_future_timestamps

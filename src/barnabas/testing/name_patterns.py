@@ -4,7 +4,7 @@ import re
 from typing import Final
 
 DECLARED_SERVICE: Final = "@service"
-"""In a fault's `only`, stands for every request of a declared service."""
+"""The value of a fault's `only` filter that matches every request of a declared service."""
 
 _RANDOM_PART: Final = re.compile(
     r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|(?=[a-f]*\d)[0-9a-f]{6,}|\d{5}(?![0-9a-f])"
@@ -17,9 +17,10 @@ def pattern_of(name: str) -> str:
 
 
 def matches(pattern: str | None, name: str) -> bool:
-    """Whether a name passes a filter, in which `*` stands for a random part. None passes every name.
+    """Return whether a name matches a filter. A filter of None matches every name.
 
-    If `*` were any text, a fault for `orders-*` would also hit the topic `orders-*-out`.
+    `*` matches only a random-looking part. If it matched any text, a fault for `orders-*` would also hit the
+    topic `orders-*-out`.
     """
     if pattern is None or pattern == name:
         return True

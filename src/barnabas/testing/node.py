@@ -55,7 +55,7 @@ def no_effect_warnings(ignored: Mapping[str, str], given: Collection[str]) -> li
 
 
 def warn_of_ignored(ignored: Mapping[str, str], given: Collection[str]) -> list[str]:
-    """Warn the caller's caller of the given settings that have no effect, and return the warnings."""
+    """Issue a warning for each of the user's settings that has no effect, and return the warnings."""
     texts = no_effect_warnings(ignored, given)
     for text in texts:
         warnings.warn(text, stacklevel=3)
@@ -301,7 +301,10 @@ class Node:
         return self._requests
 
     def _record(self, history: Mapping[str, object] | None) -> None:
-        """Make this and later processes write a history, given the arguments of a `Recorder`; None stops."""
+        """Make this broker record a history, also after restarts.
+
+        Pass the arguments of a `Recorder`, or None to stop recording.
+        """
         with self._lock:
             self._history = history
             if self.is_running:

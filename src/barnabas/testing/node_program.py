@@ -1,4 +1,4 @@
-"""What the process of a test broker or controller runs, as a program of `system/forking.py`."""
+"""The main program of a test broker's or controller's process, which `system/forking.py` starts."""
 
 import json
 import logging
@@ -63,7 +63,7 @@ def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: thread
 
 
 def run(channel: socket.socket) -> None:
-    """Start the node that the test process orders, and return when it has stopped."""
+    """Start the node that the test process asks for, and return when it has stopped."""
     # The data is temporary, and the page cache survives kill -9.
     vars(file_calls)["sync"] = vars(disk)["sync_volume"] = lambda *_, **__: True
 

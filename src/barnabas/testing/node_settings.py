@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 HOST: Final = "127.0.0.1"
 INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
-"""Plaintext and free of faults, for replication and for the test's helper methods."""
+"""The listener for replication and the test's helper methods. It is plaintext and exempt from faults."""
 
 SERVICE_LISTENER: Final = "BARNABAS_SERVICE"
 """A copy of the client listener, by which the broker recognises a declared service."""
@@ -70,7 +70,9 @@ _ADVICE: Final = {
 RESERVED: Final = frozenset(_ADVICE)
 RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
 _ACCESS_KEYS: Final = ("authorizer.class.name", "super.users")
-"""They are adjusted at startup so that the internal listener keeps its access."""
+"""The access control settings, which are adjusted at startup so that the internal
+listener keeps its access.
+"""
 
 
 def broker_settings(name: str, given: object, reserved: Collection[str]) -> dict[str, Any]:
@@ -91,7 +93,7 @@ def changed_settings(given: object) -> dict[str, Any]:
 
 
 def of_service_listener(config: Mapping[str, object]) -> dict[str, object]:
-    """Return a copy of the settings of a broker's client listener, which is its first."""
+    """Return the settings of the service listener, copied from the broker's client listener."""
     listeners = str(config.get("listeners"))
     if SERVICE_LISTENER not in listeners:
         return {}

@@ -19,7 +19,9 @@ def _filled(builder: BatchBuilder, records: Sequence[Record], *, keeps_offsets: 
 
 
 def part_of(header: BatchHeader, records: Sequence[Record], *, is_stored: bool = False) -> bytes:
-    """Return a batch with consecutive records of another, and that batch's producer and sequence numbers."""
+    """Return a batch of consecutive records from another batch, keeping their producer
+    and sequence numbers.
+    """
     skipped = records[0].offset - header.base_offset
     has_append_time = header.timestamp_type is TimestampType.LOG_APPEND_TIME
     builder = BatchBuilder(

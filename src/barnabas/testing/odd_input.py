@@ -1,7 +1,8 @@
 """The faults that change a topic's input: gaps, aborted transactions, tombstones, poison and partitions.
 
-A produced batch is split in two, and odd input is appended before each half. The second half stays in the
-request, so the ordinary handler responds. Odd records copy the key and headers of the record that follows.
+A produced batch is split in two, and the unusual records are appended before each half. The second half stays
+in the request, so that the ordinary handler responds. Each unusual record copies the key and headers of the
+record that follows it.
 """
 
 from __future__ import annotations
@@ -75,7 +76,10 @@ def insert(
     request: Any,
     note: Callable[[Event], None],
 ) -> None:
-    """Append a rule's odd input and the first half of each batch, and leave the rest in a Produce request."""
+    """Append a rule's unusual records and the first half of each batch to the log.
+
+    The second half stays in the Produce request.
+    """
     if not (isinstance(rule.kind, OddInput) and rule.kind.inserted):
         return
     access = services.authorizer and services.authorizer.access(connection.principal, connection.peer_host)

@@ -1,7 +1,8 @@
-"""What test brokers need from a plugin that reruns tests, which the top of the package names.
+"""The interface through which test brokers call the exploration plugin, without importing it.
 
-A test's process starts in this package, so nothing above it can pass the plugin in. It is loaded only when a
-user asks for it: with an option of pytest, with `explore.start`, or through an enclosing `barnabas run`.
+A test's process enters Barnabas through this package, so no caller can pass the plugin in. Instead the
+top-level package names its module. It is loaded only on request: by a pytest option, by `explore.start`, or
+under `barnabas run`.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
 
 TRIAL_VARIABLE: Final = "BARNABAS_TRIAL_DIR"
-"""Set in the command of `barnabas run`."""
+"""The environment variable that `barnabas run` sets for its command."""
 
 
 class EnclosingRun(Protocol):
-    """The `barnabas run` below which a test server runs."""
+    """The `barnabas run` whose command started this test server."""
 
     def including(self, kafka: KafkaBase) -> AbstractContextManager[None]: ...
     def finish(self, kafka: KafkaBase, *, is_left_open: bool = False) -> None: ...

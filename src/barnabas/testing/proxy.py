@@ -1,4 +1,4 @@
-"""A TCP proxy between a service and its database or another server. Its faults need no protocol.
+"""A TCP proxy between a service and its database or another server, with faults that work for any protocol.
 
 A call is bytes from the client followed by bytes from the server. The proxy runs on threads of the test's
 process, so it outlasts the restarts of a broker. It copies the traffic to `Proxy.requests`.
@@ -25,7 +25,7 @@ _DEFAULT_PORTS: Final = {
     "postgis": 5432, "mysql2": 3306, "redis": 6379, "mongodb": 27017,
 }  # fmt: skip
 _CONNECTIONS_MAX: Final = 500
-"""Each takes two threads. More are closed at once."""
+"""The most connections that a proxy serves, with two threads each. Further ones are closed at once."""
 
 _CHUNK_BYTES: Final = 64 * 1024
 _CONNECT_TIMEOUT_S: Final = 10
@@ -54,7 +54,7 @@ def shut_down_socket(connection: socket.socket, how: int = socket.SHUT_RDWR) -> 
 
 
 class _Relay:
-    """One connection, with a thread for each direction."""
+    """Forwards one proxied connection, with a thread for each direction."""
 
     def __init__(
         self, client: socket.socket, server: socket.socket, target: str, calls: Calls, requests: Requests
@@ -117,7 +117,9 @@ class _Relay:
             self._drop_responses()
 
     def _drop_responses(self) -> None:
-        """Cut the client off, but learn the status of the HTTP requests that the server already has."""
+        """Disconnect the client, but still read the status of the HTTP requests that the
+        server has received.
+        """
         shut_down_socket(self._client)
         with suppress(OSError):
             self._server.settimeout(_LAST_RESPONSE_TIMEOUT_S)

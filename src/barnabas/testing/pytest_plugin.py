@@ -185,7 +185,7 @@ def _used_by(item: pytest.Item) -> dict[str, Any]:
 
 
 def _fixture_names(item: pytest.Item) -> list[str]:
-    """Return a test's fixtures. Its request also knows those from `getfixturevalue`."""
+    """Return the names of a test's fixtures, including those requested with `getfixturevalue`."""
     return list(getattr(getattr(item, "_request", None) or item, "fixturenames", ()))
 
 
@@ -197,7 +197,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-    """End a fixture's services and proxies with that fixture, while the servers that it needs still run."""
+    """Stop the services and proxies that a fixture started at its teardown, before the servers it depends on
+    stop.
+    """
     earlier = _unowned(request.config)
     yield
     if own := _unowned(request.config) - earlier:

@@ -34,13 +34,15 @@ if TYPE_CHECKING:
     from barnabas.protocol.records import Record
 
 _EVENTS_MAX: Final = 100_000
-"""For each broker process: about 15 MB, which takes a second or two to judge."""
+"""The most events that one broker process records: about 15 MB, which takes a second or two to judge."""
 
 _BYTES_MAX: Final = 32 * 1024 * 1024
-"""Clients choose the length of the names in an event."""
+"""The size limit of a history. Clients choose the names in events, so a limit on their
+number is not enough.
+"""
 
 _RECORDS_MAX: Final = 50_000
-"""Later batches are only counted, so that keys and hashes fit into a history."""
+"""The most records whose keys and hashes are recorded. Later batches are only counted."""
 
 _KEY_BYTES_MAX: Final = 36
 _POSITIONS_MAX: Final = 10_000
@@ -48,7 +50,10 @@ _NEWER_FIELDS: Final = ("records", "producer")
 _PRODUCER_EXPIRATION_MS: Final = 86_400_000
 
 Completion = Callable[[Any], None]
-"""Takes a request's response; None if it needs none, or the reason why it gets none."""
+"""A callback that records a response.
+
+It gets None if the request needs no response, or the reason if the response is dropped.
+"""
 
 
 def _topic_id(services: Services, name: str) -> int:
@@ -87,8 +92,8 @@ class Recorder:
     """Turns requests and responses into events.
 
     Args:
-        position: of this broker in its cluster.
-        has_records: False for a reader of 0.6.0, which refuses the fields that it does not know.
+        position: this broker's position in its cluster.
+        has_records: False to omit record keys and hashes, which a reader of version 0.6.0 rejects.
     """
 
     def __init__(self, path: str, position: int, has_records: bool = True) -> None:
@@ -177,7 +182,10 @@ class Recorder:
         header: RequestHeader,
         request: Any,
     ) -> Completion | None:
-        """Record what a request means by itself, and return what records its response, if that matters."""
+        """Record the events that follow from a request alone.
+
+        Return a callback for its response, or None if the response does not matter.
+        """
         client, image = header.client_id, services.image
         is_service = connection.listener_name == SERVICE_LISTENER
         match header.api_key:
@@ -239,7 +247,7 @@ class Recorder:
     def _note_seeks(
         self, services: Services, client: str, connection: ClientConnection, request: Any
     ) -> None:
-        """Record each fetch offset that does not continue where its connection was."""
+        """Record an event for each fetch offset that is not where its connection left off."""
         for topic in request.topics:
             name = topic_of(topic, services.image)
             for one in topic.partitions:
@@ -249,7 +257,7 @@ class Recorder:
                     self.write(Event(kind="sought", client=client, **place))
 
     def _complete(self, services: Services, events: list[Event], response: Any) -> None:
-        """Write the batches or commits of a request, each as its partition's result says."""
+        """Record a request's batches or commits as accepted or refused, by each partition's result."""
         results = {}
         for topic in getattr(response, "responses", None) or getattr(response, "topics", ()):
             for one in structs(topic):

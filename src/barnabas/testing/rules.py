@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from barnabas.testing.injection import Incoming
 
 INPUT_ACTIONS: Final = tuple(action for action, kind in ACTIONS.items() if kind.changes_input)
-"""These also apply to the test's helper methods."""
+"""The faults that change a topic's input, and so also apply to the test's helper methods."""
 
 
 def check_number(name: str, value: object, low: float, high: float = 2**31, *, whole: bool = False) -> None:
@@ -55,8 +55,9 @@ class FaultRule:
     """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`.
 
     Attributes:
-        only: topics and groups, separated by `|`, or DECLARED_SERVICE. Other requests are only counted.
-            For calls, the digest of a request.
+        only: restricts the fault to requests for these topics and groups, separated by `|`, or to those of
+            DECLARED_SERVICE. Other requests are still counted. For a fault in calls, it is a request's
+            digest.
     """
 
     action: str
@@ -121,7 +122,7 @@ class FaultRule:
                 raise ValueError(f"{self.action} needs {'a topic' if name == 'topic' else 'an input'}")
 
     def note_write(self, topic: str) -> None:
-        """Number the topics that match a filter such as `orders-*#2`, up to the one that it means."""
+        """Track the order in which topics are first written, to resolve a filter such as `orders-*#2`."""
         for text in f"{self.topic or ''}|{self.input or ''}|{self.only or ''}".split("|"):
             pattern, _, number = text.partition("#")
             if number.isdecimal() and pattern_of(topic) == pattern_of(pattern):
@@ -141,7 +142,10 @@ class FaultRule:
         return self.passes(self.topic, topic)
 
     def covers_group(self, group: str) -> bool:
-        """A group's id may contain `*`, so only the faults that exploration aims at groups take a pattern."""
+        """Return whether the rule applies to a group.
+
+        A real group id may contain `*`, so the filter is a pattern only for faults with `has_group_pattern`.
+        """
         return matches(self.group, group) if self.kind.has_group_pattern else self.group in (None, group)
 
     def _resolve(self) -> dict[int, ErrorCode]:
@@ -163,7 +167,9 @@ class FaultRule:
         self.hits, self.matched = hits, matched
 
     def has_reached_record(self, incoming: Incoming) -> bool:
-        """Follow a Produce request or a commit, and return whether it includes or follows `from_record`."""
+        """Count the records of a Produce request or commit, and return whether `from_record` has been
+        reached.
+        """
         if not self.from_record:
             return True
         if self.client_id in (None, incoming.header.client_id) and all(

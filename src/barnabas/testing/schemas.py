@@ -1,4 +1,7 @@
-"""`kafka.schemas`. It uses the `_schemas` topic directly, so it needs no login and bypasses fault rules."""
+"""Implements `kafka.schemas`.
+
+It uses the `_schemas` topic directly, so it needs no login and bypasses fault rules.
+"""
 
 from __future__ import annotations
 

@@ -38,7 +38,9 @@ class Record:
 
     @classmethod
     def of(cls, given: object, where: str = "") -> Record:
-        """Parse a value or a dict of fields. `where` prefixes field names in errors."""
+        """Parse a seed record from a plain value or a dict of fields. `where` prefixes
+        field names in errors.
+        """
         given = given if isinstance(given, Mapping) else {"value": given}
         get = arguments.fields(where.rstrip("."), given, cls.__slots__).get
         partition, time_ms = get("partition"), get("timestamp_ms")
@@ -59,7 +61,7 @@ class Record:
         )
 
     def partition_in(self, topic: str, count: int) -> int:
-        """Return the explicit partition, else the key's, else 0."""
+        """Return the record's partition: the given one, else the one for its key, else 0."""
         if self.partition is None:
             return 0 if self.key is None else partition_of(self.key, count, self.partitioner)
         if self.partition >= count:
@@ -80,7 +82,7 @@ class Topic:
 
     @classmethod
     def of(cls, given: object, where: str = "") -> Topic:
-        """Parse a dict of fields. `where` prefixes field names in errors."""
+        """Parse a seed topic from a dict of fields. `where` prefixes field names in errors."""
         get = arguments.fields(where.rstrip("."), given, cls.__slots__).get
         records = arguments.items(f"{where}records", get("records", ()))
         return cls(

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
 
 _GRACE_S: Final = 10
-"""Between SIGTERM and SIGKILL, as in Docker."""
+"""The time between SIGTERM and SIGKILL, which is the same as Docker's."""
 
 _RESTART_S_MIN: Final = 0.1
 _RESTART_S_MAX: Final = 1.0
@@ -173,7 +173,10 @@ class Service:
                     return
 
     def _wait_for_exit(self, process: subprocess.Popen[bytes]) -> None:
-        """A wrapper such as a shell may exit first, so the end of the output shows that all have exited."""
+        """Wait until the service's output ends.
+
+        That shows that all its processes have exited, even if a wrapper such as a shell exited first.
+        """
         reader = threading.Thread(
             target=self._read, args=[process.stdout], name="barnabas-service", daemon=True
         )

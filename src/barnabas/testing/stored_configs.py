@@ -20,7 +20,9 @@ _ALL_BROKERS: Final = ""
 
 
 def stored_on(node: Node) -> dict[str, Any]:
-    """Return a broker's view: `values` by resource name, the `hidden` settings, and `has_elr`."""
+    """Return a broker's dynamic configs: `values` by resource name, the static settings that are `hidden` by
+    them, and `has_elr`.
+    """
     return dict(node._admin_command("faults", stored_configs=True))
 
 
@@ -30,7 +32,7 @@ class StoredConfigs:
     Args:
         nodes: all brokers.
         connect: returns a client of one broker.
-        declared_min_isr: the value that the controller stored when it first started.
+        declared_min_isr: the `min.insync.replicas` that the controller stored when it first started.
     """
 
     def __init__(
@@ -43,7 +45,10 @@ class StoredConfigs:
         """The broker, resource name and key of each value that `undo` has to take back."""
 
     def make_way(self, restarted: Sequence[Node], changes: Mapping[str, object]) -> dict[str, str]:
-        """Let changed settings take effect on restarted brokers. Return why some of them are still hidden."""
+        """Replace the dynamic configs that would hide changed settings on restarted brokers.
+
+        Return the reason for each setting that is still hidden.
+        """
         hidden: dict[str, str] = {}
         for node in restarted if changes else ():
             for key, text in config_texts(changes).items():
@@ -67,7 +72,7 @@ class StoredConfigs:
                     self._store(node, resource, key, None)
 
     def undo(self) -> None:
-        """Take back the values that `make_way` stored. Those that it deleted stay deleted."""
+        """Revert the values that `make_way` stored. Dynamic configs that it deleted stay deleted."""
         for node, resource, key in list(self._written):
             self._store(node, resource, key, self._declared_min_isr if resource == _ALL_BROKERS else None)
             self._written.remove((node, resource, key))

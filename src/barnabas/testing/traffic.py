@@ -20,7 +20,7 @@ Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
-"""Names and readers tracked: far more than a report shows, because it needs their history."""
+"""The most names and readers that are tracked. A report shows far fewer, but needs their earlier activity."""
 
 _RANGES_MAX: Final = 5
 _ROUTINE: Final = (ErrorCode.NONE, ErrorCode.MEMBER_ID_REQUIRED)
@@ -85,7 +85,7 @@ class Used:
 
     def __init__(self) -> None:
         self.now: dict[str, bool] = {}
-        """`KIND NAME` -> whether no earlier test used it; the most recent last."""
+        """Maps `KIND NAME` to whether this test is the first to use it, with the most recent last."""
         self._earlier: dict[str, None] = {}
 
     def note(self, kind: Literal["topic", "group"], name: str) -> str:
@@ -106,7 +106,8 @@ class _Reader:
 
     Attributes:
         query: its last fetch, for `explain`.
-        continues: whether it began where an earlier connection with its client id ended.
+        continues: whether it started at the offset where an earlier connection with the same client id
+            stopped.
         position: where it will fetch next unless it seeks.
         received: the latest [start, end) ranges of offsets that it was sent.
         problem: what it got instead of the last response, such as an error's name.
@@ -152,10 +153,10 @@ class RecentTraffic:
         self.leniencies: dict[str, None] = {}
         self.used = Used()
         self._readers: dict[tuple[object, str, int], _Reader] = {}
-        """By connection, topic and partition; the most recently changed comes last."""
+        """The readers by connection, topic and partition, with the most recently changed last."""
         self._topic_ids: dict[str, bytes] = {}
         self._positions: dict[tuple[str, str, int], int] = {}
-        """By client id, topic and partition: the end of the latest records sent."""
+        """The offset after the last record sent, by client id, topic and partition."""
 
     @property
     def fetches(self) -> dict[tuple[object, str, int], dict[str, Any]]:

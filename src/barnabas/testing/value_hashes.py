@@ -1,7 +1,7 @@
-"""The hash that stands for a record's value in a history.
+"""Hashes record values, because a history stores no values.
 
-That of a JSON object is followed by one for each field, as in `1f0c9a2b77e4 total=5d41402a user.id=7d7930`,
-so that values with an event id or a time can be compared by their other fields.
+A JSON object's hash is followed by a hash of each field, as in `1f0c9a2b77e4 total=5d41402a user.id=7d7930`.
+Values that contain an event id or a time can then be compared by their other fields.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 _VALUE_BYTES_MAX: Final = 64 * 1024
 _FIELDS_CHARS_MAX: Final = 500
-"""A history keeps 50,000 records in 32 MB."""
+"""The most characters of field hashes per value, so that 50,000 records fit in a history of 32 MB."""
 
 
 def short_hash(data: bytes) -> str:

@@ -47,10 +47,10 @@ class Runs:
     """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
     Attributes:
-        trial: of the latest run. Runs on other threads use a copy of this object.
+        trial: the latest run's `SharedTrial`. Runs on other threads use a copy of this object.
         is_hit: the fault affected a request.
         seen: the brokers' request counts by API.
-        spare: the one broker of all further runs, if the command uses only brokers that it starts itself.
+        spare: a broker that all later runs reuse, if the command only talks to brokers that it starts itself.
     """
 
     make: Callable[[], KafkaBase]
@@ -71,7 +71,7 @@ class Runs:
 
     @property
     def is_broker_idle(self) -> bool:
-        """Whether the latest run needed our broker for nothing but the variables that name it."""
+        """Whether the command's latest run made no use of the broker that `barnabas run` started for it."""
         has_other_use = self.services or self.proxies or self.observers or self.options.get("schema_registry")
         return bool(self.trial.guests) and not (self.trial.is_used or has_other_use)
 
@@ -170,7 +170,7 @@ class Runs:
 
 
 class Reruns:
-    """Runs the command unattended, on any thread. Closing it ends the runs that are under way."""
+    """Reruns the command without a terminal, from any thread. Closing it ends the runs in progress."""
 
     def __init__(self, runs: Runs, arguments: Sequence[str], timeout_s: float) -> None:
         self._runs, self._arguments, self._timeout_s = runs, arguments, timeout_s
@@ -182,7 +182,7 @@ class Reruns:
             self._runs.spare.close()
 
     def passed_test(self, show: Callable[[str], None]) -> driver.PassedTest:
-        """Describe the command, given that its latest run has passed without a fault."""
+        """Return the command as a `PassedTest`. Its latest run must have passed without a fault."""
         runs = self._runs
         runs.has_old_guest = runs.trial.has_old_guest
         if runs.is_broker_idle:

@@ -1,7 +1,7 @@
 """Explores a test that a library of another language reruns in its own process.
 
-The library only runs the test and reports how it ended. `search` calls a function for each run, so it runs on
-a thread, which waits there for the library's next call.
+The library only runs the test and reports how it ended. `search` expects to call a function for each run, so
+it runs on its own thread, where that function blocks until the library reports back.
 """
 
 from __future__ import annotations
@@ -66,10 +66,10 @@ class _Test:
     """The exploration of one test. `explore` and `replay` return why it fails, or None.
 
     Attributes:
-        steps: the responses for the library, or an error for it.
-        endings: the library's failure and details of each run, or None to abandon the exploration.
-        run: the one under way.
-        seen, brokers: of the latest run.
+        steps: the queue of responses or errors for the library.
+        endings: the queue of each run's failure and details from the library. None abandons the exploration.
+        run: the run in progress.
+        seen, brokers: the request counts and brokers of the latest run.
         tried: how many faults hit a request.
     """
 
@@ -126,7 +126,10 @@ class _Test:
         return shlex.join([*self.command[:-1], self.command[-1] + fault.option])
 
     def replay(self, fault: Fault, roles: GivenRoles) -> str | None:
-        """Run the test without a fault and with it. Neither has a time limit, for the sake of a debugger."""
+        """Run the test without a fault and then with it.
+
+        Neither run has a time limit, so that a debugger can pause it.
+        """
         self.show("first a run without the fault, to compare with")
         if isinstance(test := self.first_run(math.inf), str):
             return test

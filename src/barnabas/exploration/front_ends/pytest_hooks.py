@@ -88,7 +88,7 @@ class Injector:
         self.seen: Seen = {}
         self.is_hit = False
         self.arguments: set[str] = set()
-        """The broker fixtures that were arguments of the last test."""
+        """The broker fixtures that the most recent test took as arguments."""
         self.left_out: list[int] = []
         self._was_ever_hit = False
         self._verdicts: dict[str, str] = {}
@@ -145,7 +145,7 @@ class Rerunner(Injector):
         super().__init__(fixtures_of, None)
         self._options = Options(spelling=PYTEST, timeout_s=timeout_s)
         self.options_in: Callable[[Path], Options] = lambda _: self._options
-        """Returns the options for the tests in a folder."""
+        """Returns the exploration options for the tests in a folder."""
         self._plugin_timeouts_s: dict[pytest.Item, float] = {}
         self._is_rerunning = False
         self._expectation = Expectation()
@@ -167,9 +167,10 @@ class Rerunner(Injector):
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
-        """Fail the body of a rerun once its verdict is certain.
+        """End a rerun's body with a failure as soon as its result is certain.
 
-        Where an interruption could leave its clients running, only the waits of its brokers time out early.
+        If an interruption could leave the test's clients running, only the broker's wait methods are made to
+        time out.
         """
         directory, fixtures = self._directory, self._fixtures_of(pyfuncitem)
         with ExitStack() as stack:
@@ -184,7 +185,9 @@ class Rerunner(Injector):
 
     @property
     def _is_from_startup(self) -> bool:
-        """A service may run, and its input may be written, in fixtures. So its faults begin before those."""
+        """Return whether the fault must start before the fixtures, which may run the service and write its
+        input.
+        """
         return self.fault is not None and not self.fault.counts_all_requests
 
     def _begin(self, name: str, kafka: Any) -> None:
@@ -321,7 +324,7 @@ class Rerunner(Injector):
 
 
 class Replayer(Rerunner):
-    """The pytest plugin of `--kafka-fault`, for a fault whose verdict needs a run without it."""
+    """The pytest plugin of `--kafka-fault`, for a fault that can be judged only against a run without it."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Lists how the outcome of a run differs from that without a fault. It excuses none, and gives no cause."""
+"""Lists how a run's outcome differs from the baseline's, without excusing or explaining any difference."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
     """Return the differences of a run, or none if its service has not settled.
 
     Args:
-        set_aside: names the dead letters, if they hold all that is missing. They are then the difference.
+        set_aside: the dead letter topics or tables, if they hold everything that is missing. They are then
+            reported instead of the missing output.
     """
     if run.service.backlog:
         return _first_of_each(copies.differences(run))
@@ -101,7 +102,10 @@ def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
 
 
 def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record]]) -> list[_Identity]:
-    """Return identities without the JSON fields that differ between runs, if each value has another field."""
+    """Return functions that identify a record by the JSON fields that are equal in all baselines.
+
+    That requires each value to have such a field.
+    """
     first, *others = ([field_hashes(record.value) for record in records] for records in (usual, *repeats))
     varying = {
         name
@@ -118,7 +122,9 @@ def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record
 
 
 def _identity(run: Ledger, topic: str) -> _Identity | None:
-    """Return the part of a topic's records that is the same in each run, if any is."""
+    """Return a function that extracts the part of a topic's records that is equal in all
+    baselines, or None.
+    """
     now, usual = run.topic(topic), run.base.topic(topic)
     if len(now.records) < now.count or len(usual.records) < usual.count:
         return None  # some were only counted

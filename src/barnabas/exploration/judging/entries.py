@@ -1,4 +1,6 @@
-"""The parts of a ledger besides its accounts: its topics, its groups, its service and its disturbance."""
+"""The facts in a ledger that belong to no single input record: about topics, groups, the service and the
+fault.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ from barnabas.testing.kinds import AddAborted, OddInput, Restart
 
 
 class Nature(Enum):
-    """What an application can notice of a fault."""
+    """The ways in which an application can notice a fault."""
 
     RETRIED = auto()
     DELAY = auto()
@@ -24,11 +26,11 @@ class Nature(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disturbance:
-    """All that a property knows of a run's fault.
+    """The only facts about a run's fault that a property check may use.
 
     Attributes:
-        label: the cause of a finding about its unusual input.
-        unusual: what the input then has.
+        label: the cause to report for a finding about the fault's unusual input.
+        unusual: describes that input.
     """
 
     nature: Nature
@@ -61,11 +63,14 @@ class TopicEntry:
     """What was written to one topic and read from it.
 
     Attributes:
-        count: of the visible records that clients stored, and `batches`, their batches.
-        updates: all its records. Of a table, `records` and `count` have only the last of each key.
-        stored: those batches, with the aborted ones and the retries of idempotent producers.
+        count: the number of visible records that clients stored.
+        batches: the batches of those records.
+        updates: all records. For a `table_topic`, `records` and `count` cover only the last record of each
+            key.
+        stored: all stored batches, including aborted ones and the retries of idempotent producers.
         is_itemised: `records` has each record with its offset.
-        is_joined_first: a group had it before its first record, and so may start at the end unnoticed.
+        is_joined_first: a group was assigned the topic while it was empty, so the baseline cannot show
+            whether that group starts at the end of the log.
     """
 
     def __init__(self, history: History, name: str, *, is_table: bool = False) -> None:
@@ -91,12 +96,13 @@ class TopicEntry:
 
 
 class GroupEntry:
-    """What one group did.
+    """What one consumer group did in a run.
 
     Attributes:
-        commits: those that took effect, and `accepted_commits`, also those of aborted transactions.
+        commits: the commits that took effect.
+        accepted_commits: the same, plus those of aborted transactions.
         moves: each time that a member joined or left.
-        lag: the end of the wait for the service, if this group then still had lag.
+        lag: the event that ended the wait for the service, if this group still had lag then.
     """
 
     def __init__(self, history: History, name: str) -> None:
@@ -115,13 +121,14 @@ class ServiceEntry:
     """What happened to the service as a whole.
 
     Attributes:
-        calls: its work calls that a server handled. They show activity, and no effect.
-        failures: each attempt at an effect that it saw fail.
-        end_ms: until when it may have been running.
-        is_awaited: it outlived the test's body, and was waited for.
-        unsettled: the end of that wait, if it still had lag.
-        lifted: the end of a refusal that it could not have outlasted.
-        backlog: the start of the copies that followed the test's body.
+        calls: the work calls that a server handled. They show that the service was active, not what it
+            stored.
+        failures: each send or call that the service saw fail.
+        end_ms: the latest time at which the service may have been running.
+        is_awaited: the service kept running after the test's body, and exploration waited for it.
+        unsettled: the event that ended that wait, if the service still had lag.
+        lifted: the event that ended a refusal of output which would otherwise have lasted forever.
+        backlog: the event that starts the copies written after the test's body.
         failed_replica: why its second instance did not run.
         lacks_server: a proxy could not reach its server.
     """

@@ -1,4 +1,8 @@
-"""The ledger of a run: what became of each input record at each sink. It states facts and judges nothing."""
+"""The ledger of a run: what each input record caused in each output topic or server.
+
+Such a destination is a *sink*, and what a record causes there is an *effect*. The ledger only states facts,
+and the property checks judge them.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +23,14 @@ from barnabas.exploration.planning.fault import PROGRESS_KINDS, Fault
 from barnabas.testing.events import Event, Kind
 
 _JOIN_MS: Final = 2_000
-"""A client that leaves sooner after its JoinGroup has given up, and has not waited for the broker."""
+"""A client that leaves within this time of its JoinGroup gave up by itself, and was not waiting for the
+broker.
+"""
 
 _SESSION_MS_MIN: Final = 6_000
-"""An ordinary rebalance only waits for a heartbeat, which comes sooner."""
+"""A join that takes this long waited for a session timeout. An ordinary rebalance only
+waits for a heartbeat.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,12 +38,12 @@ class Account:
     """The part of a ledger for one sink: an output topic, or a database or other server that gets calls.
 
     Attributes:
-        groups: those whose input causes the effects.
-        has_commits: all of those commit offsets, so a commit can be compared with the effects.
-        rows: of that input. Without commits, one for each record that the producer tried to send.
+        groups: the groups whose input causes the effects at this sink.
+        has_commits: all those groups commit offsets, so commits can be compared with effects.
+        rows: one for each input record. Without commits, one for each record that the producer tried to send.
         effects: the stored batches, or the calls to which the server responded.
         failures: the refused batches, or the failed calls.
-        holds: those that a fault delayed.
+        holds: the batches or calls that a fault delayed.
     """
 
     sink: str
@@ -63,15 +71,15 @@ class Account:
 
 
 class Ledger:
-    """One run of a test on one broker or cluster.
+    """What one run of a test read, committed and wrote on one broker or cluster.
 
     Args:
-        base: the ledger without a fault, which says what is due. None if this is that ledger.
+        base: the baseline's ledger, which says what effects to expect. None if this is the baseline.
 
     Attributes:
         hit: the first request or call that the fault affected.
-        topic, group: return the entry for a name.
-        history, fault: for planning and reports. A property reads neither.
+        topic, group: functions that return the entry for a name.
+        history, fault: for planning and reports. A property check must read neither.
     """
 
     def __init__(
@@ -95,17 +103,19 @@ class Ledger:
 
     @cached_property
     def rows(self) -> dict[str, list[Row]]:
-        """The input of each of the service's groups, without effects."""
+        """The input rows of each of the service's groups, with deliveries and commits but no effects."""
         return {group: self._rows([group]) for group in self.roles.groups}
 
     @cached_property
     def committers(self) -> list[str]:
-        """The service's groups that commit without a fault."""
+        """The service's groups that commit offsets in the baseline."""
         return [group for group in self.roles.groups if self.base.group(group).is_committer]
 
     @cached_property
     def inputs(self) -> list[Row]:
-        """The records that the service got from outside, each with the last commit that covers it."""
+        """The input records that the service did not write itself, each with the last
+        commit that covers it.
+        """
         rows = self._rows(self.committers or self.roles.groups)
         return [row for row in rows if not self.roles.outputs.get(row.record.event.topic)]
 
@@ -115,12 +125,15 @@ class Ledger:
 
     @cached_property
     def outputs(self) -> list[Account]:
-        """One for each output topic, in the same order in each ledger of a test."""
+        """An account for each output topic, in the same order in every run of a test."""
         return [self._topic_account(topic) for topic in self.roles.outputs]
 
     @cached_property
     def accounts(self) -> list[Account]:
-        """Those, and one for each target of calls, by which faults are placed."""
+        """The accounts of the output topics, and of the servers that get calls.
+
+        The latter are used to place faults.
+        """
         return [*self.outputs, *map(self._call_account, self.roles.targets)]
 
     def beside_base(self) -> list[tuple[Account, Account]]:
@@ -151,7 +164,9 @@ class Ledger:
         )
 
     def _can_link(self, output: str) -> bool:
-        """Whether an output, and each topic on the way to it, has only keys of the input."""
+        """Whether output can be linked to input: the output topic, and each topic before it, has only input
+        keys.
+        """
         base, sources = self.base.history, self.roles.topics_of(self.roles.outputs[output])
         keys = set[str]()
         for topic in sources:
@@ -184,12 +199,12 @@ class Ledger:
         return sum(self.history.end.received[topic] for topic in self.roles.topics_of(groups))
 
     def is_unread(self, groups: Collection[str]) -> bool:
-        """Whether the groups were sent less than without the fault."""
+        """Whether the groups received fewer records than in the baseline."""
         received, expected = self.history.end.received, self.base.history.end.received
         return any(received[topic] < expected[topic] for topic in self.roles.topics_of(groups))
 
     def is_finished(self, groups: Collection[str], before: Event | None = None) -> bool:
-        """Whether the groups were sent as much input as without the fault, and committed all of it."""
+        """Whether the groups received as much input as in the baseline, and committed all of it."""
         rows = [row for group in groups for row in self.rows.get(group, ()) if row.deliveries]
         end = before.number if before else len(self.history.events)
         return (
@@ -199,7 +214,10 @@ class Ledger:
         )
 
     def has_fixed_ratio(self, account: Account) -> bool:
-        """Whether each input seems to give the same output. An aggregate's count depends on timing."""
+        """Whether each input record seems to give the same number of output records.
+
+        That is not so for an aggregate, whose count depends on timing.
+        """
         inputs = self.base.input_count(account.groups)
         is_stream = not (account.is_calls or self.roles.is_table(account.sink))
         return is_stream and inputs > 0 and self.base.topic(account.sink).count % inputs == 0
@@ -210,7 +228,7 @@ class Ledger:
 
     @cached_property
     def surplus(self) -> dict[str, int]:
-        """The topics with more records than without the fault."""
+        """The topics that have more records than in the baseline."""
         return dict(self._counts() - self.base._counts())
 
     @cached_property
@@ -226,7 +244,9 @@ class Ledger:
         return letters.detours(self)
 
     def may_be_diverted(self, account: Account) -> bool:
-        """Whether something else got more than without the fault, as a retry topic or an error table does."""
+        """Whether missing output may have gone elsewhere, as when a retry topic or an
+        error table has grown.
+        """
         if self.detours - {account.sink}:
             return True
         if self.redelivery or not account.failures:
@@ -240,21 +260,21 @@ class Ledger:
 
     @cached_property
     def has_all_effects(self) -> bool:
-        """Whether the service has visible effects, and lacks none of them."""
+        """Whether the service has visible effects, and none of them is missing."""
         if self.missing or self.outcome.doubt or any(found.lacking for found in self.outcome.differences):
             return False
         return bool(self.outputs or self.outcome.written)
 
     @cached_property
     def has_difference(self) -> bool:
-        """Whether it read less than without the fault, or left something else in Kafka or its outcome."""
+        """Whether the service read less than in the baseline, or left different records, rows or requests."""
         return bool(
             self.surplus or self.missing or self.outcome.differences or self.is_unread(self.roles.groups)
         )
 
     @cached_property
     def redelivery(self) -> Event | None:
-        """The first redelivery of input after the fault, unless the test causes as many itself."""
+        """The first redelivery of input after the fault, unless the baseline has as many redeliveries."""
         inputs = {*self.roles.inputs, *self.roles.unsure}
         own = [sent for sent in self.base.history.redeliveries if sent.topic in inputs]
         again = [sent for sent in self.history.redeliveries if sent.topic in inputs]
@@ -264,7 +284,7 @@ class Ledger:
         return min(later, key=lambda sent: sent.number, default=None)
 
     def is_replay(self, keys: Collection[str] = (), topic: str = "") -> bool:
-        """Whether repeats with these keys, in a topic or elsewhere, are of input that had been finished."""
+        """Whether repeated effects with these keys come from input that the service had already finished."""
         if (self.service.backlog or self.fault.spec.changes_input) and not self.after_hit("commit refused"):
             return True
         is_linked = bool(keys) and self.input_keys.issuperset(keys)
@@ -305,7 +325,7 @@ class Ledger:
 
     @cached_property
     def waiting_group(self) -> str | None:
-        """A group whose last JoinGroup got no response, or none until the test had given up.
+        """A group whose last JoinGroup got no response before the test gave up.
 
         If a client comes back with a new member id, the broker waits for the old one's session timeout.
         """
@@ -327,7 +347,7 @@ class Ledger:
 
     @cached_property
     def test_gave_up(self) -> bool:
-        """Whether the test failed while a service that outlives it still had effects to come."""
+        """Whether the test failed while a service that keeps running after it was still producing effects."""
         end, finish = self.service.test_end, self.last_commit(self.roles.groups)
         if not (end and self.has_failed):
             return False
@@ -347,7 +367,7 @@ class Ledger:
         return any(event.number > end.number for event in work)
 
     def name(self, general: str) -> str:
-        """Return the real name of a topic or group."""
+        """Return the real name of a topic or group, given its name in the history."""
         return self.history.names.get(general) or self.base.history.names.get(general, general)
 
     def group_text(self, group: str) -> str:
@@ -366,13 +386,16 @@ class Ledger:
         return f"key {record.key} ({where})" if record.key else where
 
     def effect_text(self, account: Account, row: Row | None) -> str:
-        """Name a row's effect, or one of the account's if the row is not known."""
+        """Describe a row's effect for a report, or any effect of the account if the row is unknown."""
         what = f"call to {account.sink}" if account.is_calls else f"record of {self.name(account.sink)}"
         return f"the {what} for {self.record_text(row.record)}" if row else f"a {what}"
 
 
 def _sent_rows(attempts: Sequence[Record]) -> list[Row]:
-    """Return a row for each record that a producer tried to send. An equal one after a refusal is a retry."""
+    """Return a row for each record that a producer tried to send.
+
+    An equal record after a refusal counts as a retry of the same row.
+    """
     rows: list[Row] = []
     pending: dict[tuple[str, str], Row] = {}
     for record in attempts:

@@ -21,9 +21,10 @@ def _spare_tables(run: Ledger) -> list[tuple[str, str]]:
 
 
 def dead_letters(run: Ledger) -> dict[str, list[str]]:
-    """Return each topic and table that holds the key or value of some records, with the key of each.
+    """Return each topic and table that holds the key or value of failed input records, with those records'
+    keys.
 
-    A topic that the service has consumed again is a retry topic, and holds nothing.
+    A topic that the service consumed again is a retry topic, and is not included.
     """
     if not run.service.failures:
         return {}
@@ -46,7 +47,9 @@ def dead_letters(run: Ledger) -> dict[str, list[str]]:
 
 
 def detours(run: Ledger) -> set[str]:
-    """Return the topics and spare tables that got more than without the fault, and may hold some input."""
+    """Return the topics and otherwise unused tables that got more than in the baseline, and so may hold
+    failed input.
+    """
     unrelated = [quote for quote in run.outcome.quotes if not quote.count]
     topics = run.surplus.keys() - {
         quote.topic for quote in unrelated if not run.base.topic(quote.topic).count

@@ -1,7 +1,7 @@
 """Links output records to the rows of the input that caused them, by their keys.
 
-Keys are often new in every run, so they are linked within a run. The run without a fault says how much
-output each record must give, for the same key or else for the key in the same position.
+Keys often change from run to run, so records are linked within one run. The baseline says how much output
+each record must give. Its record with the same key is used, or else its key in the same position.
 """
 
 from __future__ import annotations
@@ -93,10 +93,10 @@ def _link_key(rows: Sequence[Row], due: int, attempts: Sequence[Record], expecte
 
 
 def _slots_in_order(attempts: Sequence[Record], lacking: int, *, are_distinct: bool) -> list[int]:
-    """Number outputs whose values are new in every run, in the order in which each was first sent.
+    """Give each output record a number by when it was first sent, for values that change in every run.
 
-    A retry may have a new value too. So a refused record that is never stored keeps a slot of its own only
-    while the committed input is `lacking` some output.
+    A retry may have a new value too. So a refused record that is never stored gets its own number only as far
+    as output is `lacking` for the committed input.
     """
     last_stored = {record.value: record.event.number for record in attempts if record.event.kind == "stored"}
     slots, known, count = [], dict[str, int](), 0

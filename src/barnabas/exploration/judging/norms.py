@@ -1,8 +1,8 @@
-"""What the runs without a fault agree on for each table, and how another run differs from that.
+"""Computes each table's *norm*, the content that all baselines agree on, and how another run differs from it.
 
-A column that differs between those runs is left out, and so is a table in which they write different numbers
-of rows. A table that ends with the same size in each is compared whole. In one that grows, because the test
-never empties it, the rows that each run wrote are compared.
+A column that differs between the baselines is ignored, and so is a table in which they write different
+numbers of rows. If a table ends with the same size in each baseline, all its rows are compared. If it grows,
+because the test never empties it, only the rows that each run wrote are compared.
 """
 
 from __future__ import annotations
@@ -20,20 +20,26 @@ from barnabas.testing.outcome.rows import Scalar
 Row = dict[str, Scalar]
 
 _PAIRED_MAX: Final = 200
-"""Pairing takes quadratic time, so further rows stay missing and extra."""
+"""The most rows that are paired with their expected versions, which takes quadratic time.
+
+Further rows are reported as missing and extra.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Norm:
-    """One table in the runs without a fault. Its fields are JSON values, since other processes read it.
+    """The expected content of one table, from the baselines.
+
+    Its fields are JSON values, because other processes read it.
 
     Attributes:
-        rows: what it ends with, or gains if it `grows`, with only the `columns` that are the same each time.
+        rows: the final rows, or the added rows if the table `grows`. They have only the `columns` on which
+            the baselines agree.
         replaced: the rows that the service updates or deletes.
-        timed: rows that come with time and not with input, so their number says nothing.
+        timed: rows that a timer writes regardless of input, so their number is not compared.
         written_count: how many rows the service was seen to change.
         gains: for each number that carries over from run to run, how much a run adds to its total.
-        is_steady: the runs agree on it. Otherwise only `fewest` is compared.
+        is_steady: the baselines agree on the table. Otherwise only `fewest` is compared.
         fewest: the least number of rows that a run wrote to a table that is not steady.
         is_requests: its rows are HTTP requests.
     """
@@ -70,7 +76,10 @@ class Norm:
         return run.written(self.table) if self.grows else run.after.get(self.table, Counter())
 
     def changes_by(self, run: Readings) -> int:
-        """Count the rows that a run changed. An empty table has none: the test may have emptied it."""
+        """Count the rows that a run changed.
+
+        An empty table counts as unchanged, because the test may have emptied it.
+        """
         before, after = run.before.get(self.table), run.after.get(self.table)
         if not after or before == after:
             return 0
@@ -86,7 +95,7 @@ class Norm:
 
 
 class Change(NamedTuple):
-    """A row with other values than it should have, and that row before the run, if it existed."""
+    """A row whose values are not the expected ones, with its state before the run if it existed then."""
 
     expected: Row
     actual: Row
@@ -94,12 +103,12 @@ class Change(NamedTuple):
 
     @property
     def columns(self) -> list[str]:
-        """Those that differ."""
+        """The columns whose values are not the expected ones."""
         return [column for column, value in self.expected.items() if self.actual[column] != value]
 
     @property
     def is_excess(self) -> bool:
-        """Whether its numbers went from their earlier values past the expected ones."""
+        """Whether the row's numbers overshot their expected values, as when an amount is added twice."""
         shares = []
         for column in self.columns:
             start = (self.earlier[column] if self.earlier else 0) or 0
@@ -131,7 +140,7 @@ class TableDifference:
 
     @property
     def lacking(self) -> list[Row]:
-        """The rows for which some work may still be missing."""
+        """The rows that are missing or not yet in their expected state."""
         return [*self.missing, *(change.expected for change in self.changed), *self.remaining]
 
 
@@ -167,7 +176,7 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
 
 
 def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list[Norm]:
-    """Return the norm of each table, given two or more runs without a fault, and any without input."""
+    """Return the norm of each table, given two or more baselines and any runs without input."""
     norms = [_norm_of(table, runs) for table in dict.fromkeys(table for run in runs for table in run.after)]
     for run in starved:
         norms = [_without_unrelated(norm, run) for norm in norms]
@@ -175,7 +184,7 @@ def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list
 
 
 def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
-    """Leave out what is written without any input too, as by a heartbeat or by the test."""
+    """Remove from a norm the rows that are written even without input, as by a timer or by the test."""
     if not (norm.is_written and norm.changes_by(starved)):
         return norm
     found = _difference(norm, starved)
@@ -185,7 +194,10 @@ def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
 
 
 def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:
-    """Return the candidate with the most equal values. Earlier columns, where keys stand, decide a tie."""
+    """Return the candidate row with the most equal values.
+
+    Earlier columns break a tie, because keys usually come first.
+    """
 
     def likeness(other: Row) -> tuple[int, list[bool]]:
         equal = [other[column] == value for column, value in row.items()]
@@ -227,7 +239,9 @@ def _difference(norm: Norm, run: Readings) -> TableDifference:
 
 
 def _counter(norm: Norm) -> str:
-    """Return a column of ids from 1 up, which the database may have chosen, as SQLite does."""
+    """Return a column whose values count up from 1, and so may be ids that the database generated, as SQLite
+    does.
+    """
     rows = _decoded(norm.rows)
     for column in filter(
         ALL_IDS.fullmatch, norm.columns if norm.columns[1:] and not norm.is_requests else ()
@@ -238,7 +252,10 @@ def _counter(norm: Norm) -> str:
 
 
 def _without_shifts(norm: Norm, run: Readings) -> TableDifference:
-    """Compare a table. A lost or repeated row shifts a counter, which must not make the later rows wrong."""
+    """Compare a table, ignoring a column of generated ids if necessary.
+
+    One lost or repeated row shifts all later ids, which must not make those rows count as wrong.
+    """
     found = _difference(norm, run)
     if not ((found.changed or found.new) and (counter := _counter(norm))):
         return found
@@ -253,7 +270,7 @@ def _without_shifts(norm: Norm, run: Readings) -> TableDifference:
 
 
 def compare(norms: Sequence[Norm], run: Readings) -> list[TableDifference]:
-    """Return the difference of each table that has one."""
+    """Return a `TableDifference` for each table that differs from its norm."""
     known = {norm.table: norm for norm in norms}
     for observer, name in run.after:
         is_requests = run.sources[observer] == "requests"

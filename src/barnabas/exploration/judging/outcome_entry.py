@@ -17,11 +17,13 @@ NO_OUTCOME: Final = "the service calls a server whose data Barnabas cannot read"
 
 
 class LateWrite(NamedTuple):
-    """Rows that were missing at the end of a hold, and came before any further input.
+    """Rows that appeared only after a fault stopped delaying the service's calls, and before any further
+    input.
 
     Attributes:
-        held: the start of the reading at the end of the hold, and `seen`, the end of the later one.
-        earlier: the rows that the run had written to any table by the first.
+        held: the start of the reading at the end of the delay.
+        seen: the end of the later reading that has the rows.
+        earlier: the rows that the run had written to any table by the first of those readings.
     """
 
     norm: Norm
@@ -32,13 +34,14 @@ class LateWrite(NamedTuple):
 
 
 class OutcomeEntry:
-    """The outcome of a run, beside that of the runs without a fault.
+    """A run's tables and HTTP requests, compared with those of the baselines.
 
     Attributes:
         written: the tables that the service changes without a fault.
-        final: the start of the reading that is compared.
-        traces: for each topic and table, the marked copies that it shows, and `probes`, before the fault.
-        quotes: for each one that was written after a failure, the input that it holds.
+        final: the event that starts the reading which is compared.
+        traces: for each topic and table, the marked copies found in it.
+        probes: the same for the copies that were sent before the fault.
+        quotes: for each topic and table that was written after a failure, the input records found in it.
     """
 
     def __init__(self, run: History, base: History, roles: Roles) -> None:
@@ -51,7 +54,7 @@ class OutcomeEntry:
 
     @cached_property
     def unreadable(self) -> str:
-        """Why the observers' readings cannot be compared, if they cannot."""
+        """The reason why the observers' readings cannot be compared, if there is one."""
         if not self._base.readings.sources:
             return ""
         for readings in (self._base.readings, self._run.readings):
@@ -66,7 +69,7 @@ class OutcomeEntry:
 
     @cached_property
     def doubt(self) -> str:
-        """Why an equal outcome would prove nothing, if it would not."""
+        """The reason why an outcome equal to the baseline's would prove nothing, if there is one."""
         readings, sources = self._run.readings, self._base.readings.sources
         if self.unreadable:
             return self.unreadable
@@ -92,7 +95,7 @@ class OutcomeEntry:
 
     @property
     def without_calls(self) -> list[str]:
-        """The observers whose rows the service writes by no call that a fault could hit, as with SQLite."""
+        """The observers of stores whose writes no fault can reach, such as a SQLite file."""
         sources = self._base.readings.sources
         written = dict.fromkeys(norm.observer for norm in self.written)
         others = [name for name in written if name not in self._roles.targets]
@@ -101,7 +104,10 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged(self) -> list[str]:
-        """The observers that show no steady change without a fault, except for HTTP with only lookups."""
+        """The observers that show no repeatable change in the baselines.
+
+        An HTTP server that gets only lookups is not included.
+        """
         sources, changed = self._base.readings.sources, {norm.observer for norm in self.written}
         has_rows = {norm.observer for norm in self._base.norms}
         return [
@@ -113,7 +119,9 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged_in_use(self) -> list[str]:
-        """Those that the service calls, or that the test has named as the outcome of its input."""
+        """The `unchanged` observers that should show a change, because the service calls their store or the
+        test named them.
+        """
         sources = self._base.readings.sources
         # A library that declares its service also observes each database that it finds.
         is_named = bool(self._roles.readers) and not self._base.of("declared")
@@ -124,7 +132,7 @@ class OutcomeEntry:
         ]
 
     def has_rows(self, subject: str) -> bool:
-        """Whether something is an observer of stored rows, and neither a topic nor HTTP traffic."""
+        """Whether a name belongs to an observer of stored rows, and not to a topic or to HTTP traffic."""
         return self._run.readings.sources.get(subject) in ("tables", "function")
 
     @cached_property
@@ -143,7 +151,7 @@ class OutcomeEntry:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the service has an outcome, and that lacks nothing."""
+        """Whether the service has an outcome outside Kafka, and nothing is missing from it."""
         return bool(self.written) and not self.doubt and not any(found.lacking for found in self.differences)
 
     @cached_property

@@ -1,7 +1,7 @@
-"""Whether an outcome grows in proportion to the copies that followed a test's body.
+"""Checks that counts and sums grow in proportion to the copies that were written after a test's body.
 
-Two rounds of probes show what one copy adds to each measure. A measure that does not rise equally in both
-says nothing, as with a log of batches.
+Two rounds of trial copies show what one copy adds to each measure. A measure that does not rise equally in
+both rounds, such as the size of a log of batches, is ignored.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Measure(NamedTuple):
 
 
 class Disproportion(NamedTuple):
-    """A measure with another value than it should have, given what `each` copy adds."""
+    """A measure whose value is not what the number of copies predicts. `each` is what one copy adds."""
 
     measure: Measure
     actual: float

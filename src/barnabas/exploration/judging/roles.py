@@ -1,8 +1,8 @@
 """Which clients are the service's and which the test's, and so what is input and what is output.
 
 The user's options come first, then what the testing library knows, and then inference. The broker cannot see
-which producer belongs to which consumer, so inference uses the order of events. It never looks inside a name,
-except for the application id with which Kafka Streams begins the names of its own topics.
+which producer belongs to which consumer, so inference uses the order of events. It never interprets a name,
+except that Kafka Streams begins its internal topics with its application id.
 """
 
 from __future__ import annotations
@@ -51,10 +51,11 @@ class Roles:
         internal: the topics in which the service keeps its own state, such as a changelog.
         readers: each topic that the service reads, with its groups.
         test_readers: the same for the test.
-        unsure: the topics of which either the writer or the reader may be the service.
+        unsure: the topics for which it is unknown whether the service is the writer or the reader.
         source: where the roles come from; empty if they are only inferred.
         has_listener: the service is a declared process, so the broker recognises each of its requests.
-        guessed: each group, with its topic, that only seems to be the test's, and may write the outcome.
+        guessed: each group that is only presumed to be the test's, with its topic. It may really be a service
+            that writes the outcome.
     """
 
     inputs: Collection[str]
@@ -80,7 +81,7 @@ class Roles:
 
     @property
     def seeds(self) -> set[str]:
-        """The inputs whose producer is certainly not what the test is about."""
+        """The input topics whose producer is certainly the test, and not the service under test."""
         return set(self.inputs).difference(self.unsure)
 
     def topics_of(self, groups: Collection[str]) -> list[str]:
@@ -95,7 +96,7 @@ class Roles:
         return topic in self.outputs and bool(_given_role(self.given, topic, TABLE_TOPIC))
 
     def sender_of(self, event: Event) -> str:
-        """Return SERVICE or TEST if the client id or the listener of a request says so."""
+        """Return SERVICE or TEST if a request's client id or listener identifies its sender."""
         return _sender_of(event, self.given, has_listener=self.has_listener)
 
 
@@ -181,11 +182,11 @@ def _is_of_streams(topic: str, application_id: str) -> bool:
 
 
 class _Flow:
-    """Infers which groups cause each topic: those that were reading others when it was first written.
+    """Infers which groups produce each topic: those that were reading other topics when it was first written.
 
     Attributes:
-        causes: each such topic with those groups.
-        read_back: each topic and group with which the test reads output, although it is the service's group.
+        causes: maps each such topic to those groups.
+        read_back: each (topic, group) in which the test reads output using the service's group id.
     """
 
     def __init__(self, history: History, known: _Known) -> None:
@@ -229,7 +230,9 @@ class _Flow:
         return groups
 
     def _pending(self, group: str, first: Event, progress: Progress) -> tuple[set[int], set[tuple[str, str]]]:
-        """Return the connections of a group's members with uncommitted input, and their topics' records."""
+        """Return the connections of a group's members that have uncommitted input, and the records of those
+        input topics.
+        """
         topics = {topic for reader, topic, _ in progress.open if reader == group}
         members, records = set[int](), set[tuple[str, str]]()
         for topic in topics:
@@ -243,7 +246,7 @@ class _Flow:
         return [event for event in self._history.on_topic(topic, "assigned") if event.group == group]
 
     def _is_retry_topic(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether a group that is subscribed to a topic writes one of its pending records to that."""
+        """Whether a group that subscribes to a topic writes one of its own uncommitted records to it."""
         lookups = self._lookups(group, first.topic)
         members, records = self._pending(group, first, progress)
         if not (members and lookups) or lookups[0].number > first.number:
@@ -256,7 +259,7 @@ class _Flow:
         return not records.isdisjoint(first.records) or (is_same_member and is_services_producer)
 
     def _is_read_back(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether two of three signs show that the test reads output with the group id of the service."""
+        """Whether the test reads output using the service's group id. Two of three signs must agree."""
         if group == NO_GROUP:
             return True
         lookups = self._lookups(group, first.topic)
@@ -269,7 +272,7 @@ class _Flow:
         return sum([subscribes_later, has_key_of_input, is_other_member]) >= 2
 
     def _is_next_input(self, first: Event) -> bool:
-        """Whether a topic that was first written while the groups had nothing to do is the test's."""
+        """Whether a topic that was first written while the groups were idle is more input from the test."""
         readers = self._history.groups_by_topic.get(first.topic, set())
         readers = {group for group in readers if self._known.groups.get(group) != TEST}
         is_from_seeder = first.connection in self._seeders
@@ -281,7 +284,9 @@ class _Flow:
         return is_from_seeder or not writers.isdisjoint(readers)
 
     def _drop_checking_consumers(self) -> None:
-        """A consumer that reads only output is no cause of other output, if another group can be."""
+        """Stop treating a consumer that reads only output as the producer of other output, if another group
+        can be.
+        """
         active = {group for group, role in self._known.groups.items() if role == SERVICE}
         if not active:
             active.update(self._history.committers)
@@ -292,7 +297,10 @@ class _Flow:
 
 
 def _commits_while_running(history: History, topic: str) -> bool:
-    """Whether a topic's reader commits as a service does. A test's consumer mostly commits as it closes."""
+    """Whether a topic's consumer commits while it runs, as a service does.
+
+    A test's consumer usually commits only when it closes.
+    """
     sent = history.on_topic(topic, "delivered")[0]
     commits = [commit for commit in history.on_topic(topic, "committed") if commit.number > sent.number]
     if not commits:
@@ -306,9 +314,10 @@ def _commits_while_running(history: History, topic: str) -> bool:
 
 
 def _is_written_by_caller(history: History, topic: str) -> bool:
-    """Whether calls come shortly before each write to a topic, and none follows its last delivery.
+    """Whether the service is a topic's producer: calls shortly precede each write, and none follows the last
+    delivery.
 
-    A consumer's last record may cause no call either. So rows must also have come before any work call.
+    A consumer's last record may cause no call either, so rows must also have appeared before any work call.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:
@@ -323,7 +332,9 @@ def _is_written_by_caller(history: History, topic: str) -> bool:
 
 
 def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:
-    """Return each target with the groups that had uncommitted input at its calls, or else the latest."""
+    """Map each called server to the groups that had uncommitted input during its calls, or else to the groups
+    that read last.
+    """
     callers: dict[str, frozenset[str]] = {}
     latest = frozenset[str]()
     for _, event, progress in history.replay():
@@ -336,7 +347,9 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
 
 
 def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozenset[str]]) -> dict[str, str]:
-    """Return the consumers of output that calls follow, or that commit where no call can be seen."""
+    """Return the consumers of output that may be a service after all: calls follow their deliveries, or they
+    commit while no calls are visible.
+    """
     guessed: dict[str, str] = {}
     work = [call for call in history.of("called") if call.sequence]
     if known.is_declared:

@@ -17,10 +17,11 @@ class Row:
     """One input record, or one record that a producer without input tried to send.
 
     Attributes:
-        commit: the one after which none of the service's groups would read the record again.
-        count: above 1, it stands for so many records that were only counted, and that shared their fate.
-        due: how many effects it has without the fault; None if its effects cannot be linked to it.
-        effects: the distinct ones that were stored.
+        commit: the commit after which none of the service's groups would read the record again.
+        count: the number of records that the row stands for. It is above 1 for records that were only
+            counted, and were delivered and committed together.
+        due: how many effects the record has in the baseline; None if effects cannot be linked to it.
+        effects: the distinct effects that were stored.
         failures: the attempts that failed.
         may_be_merged: a missing effect may be part of another with the same key, as in an aggregate.
     """
@@ -40,12 +41,14 @@ class Row:
 
     @property
     def is_consumed(self) -> bool:
-        """Whether it was delivered, and then committed."""
+        """Whether the record was delivered and then committed."""
         return bool(self.commit and self.deliveries and self.deliveries[0].number < self.commit.number)
 
 
 class _Partition:
-    """The deliveries of one partition until its topic is recreated, and each group's commits that advance."""
+    """The deliveries of one partition until its topic is recreated, and the commits that advanced each
+    group's offset.
+    """
 
     def __init__(self) -> None:
         self.deliveries: list[Event] = []
@@ -62,7 +65,7 @@ class _Partition:
         return max(covering, key=lambda commit: commit.number, default=None)
 
     def counted_rows(self, groups: Collection[str]) -> Iterator[Row]:
-        """Yield a row for each range of delivered offsets within which no delivery or commit ends."""
+        """Yield a row for each range of offsets that was always delivered and committed together."""
         bounds = {offset for sent in self.deliveries for offset in (sent.offset, sent.end)}
         bounds.update(commit.offset for group in groups for commit in self.commits[group])
         waiting = sorted(self.deliveries, key=lambda sent: -sent.offset)
@@ -77,7 +80,7 @@ class _Partition:
 
 
 def has_records(history: History, topic: str) -> bool:
-    """Whether each record of a topic is known with its offset. Unusual input shifts the offsets."""
+    """Whether the key and offset of each record of a topic are known. Unusual input shifts the offsets."""
     if topic not in history.records or history.on_topic(topic, "inserted"):
         return False
     return history.end.received[topic] <= len(history.records[topic]) or bool(history.of("transaction"))

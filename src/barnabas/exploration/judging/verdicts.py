@@ -1,6 +1,6 @@
 """Checks a run for every property, and combines the results: findings, differences, safe, or not judged.
 
-The ledger decides. The test's result only confirms what a correct service might do too.
+The evidence is in the ledger. A failed test only confirms behaviour that a correct service might also show.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Causes = Collection[tuple[str, str]]
 
 EARLY: Final = ("early_commit", "commit_ahead")
 OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
-"""Which of these a service that commits early shows in a run depends on a race."""
+"""The causes that can follow from an early commit. Timing decides which of them a run shows."""
 
 _EXPLANATIONS: Final = (
     "expired_producer",
@@ -55,14 +55,15 @@ _EXPLANATIONS: Final = (
 
 
 class Clearance(NamedTuple):
-    """The end of a run without a finding.
+    """The result of a run that has no finding: safe, different, or not judged.
 
     Attributes:
-        has_stopped: the application stopped and a restart would go on, or it waits for the broker.
-        is_chance: the application chose at random, so another run may give a finding.
-        differences: those of a service that has settled.
-        is_partial: it has differences, but others could not have shown.
-        is_harmless: it is not judged only because its fault could not have shown a bug.
+        has_stopped: the application stopped and would continue after a restart, or it is waiting for the
+            broker.
+        is_chance: the application's behaviour depended on chance, so another run may give a finding.
+        differences: how the outcome differs, if the service has settled.
+        is_partial: the run has differences, but could not have revealed all others.
+        is_harmless: the run is not judged only because its fault could not have exposed a bug.
         uncompared: what a safe run could not compare.
     """
 
@@ -89,7 +90,7 @@ class Clearance(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Assessment:
-    """The findings of a run, and its clearance in case it has none.
+    """The findings of a run, and the `Clearance` that applies if there are none.
 
     Attributes:
         is_undisturbed: the test passed, with the same deliveries and output as without the fault.
@@ -114,7 +115,7 @@ def check_all(run: Ledger) -> dict[str, Result]:
 
 
 def _excuse(run: Ledger) -> str:
-    """Return why the test's failure says nothing about the service, if it does not."""
+    """Return the reason why the test's failure is no evidence against the service, if there is one."""
     spec = run.fault.spec
     if spec.is_retried and run.waiting_group and not run.surplus:
         return f"group {run.name(run.waiting_group)} waited for a lost member's session timeout"
@@ -130,7 +131,9 @@ def _excuse(run: Ledger) -> str:
 
 
 def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Verdict]:
-    """Give the label of an early commit to whatever follows from it at the same sink."""
+    """Relabel the verdicts that follow from an early commit at the same sink with the
+    cause of that commit.
+    """
     labels = {verdict.subject: verdict.cause for verdict in verdicts if verdict.cause in EARLY}
     labels |= {subject: cause for cause, subject in established if cause in EARLY}
     found: dict[tuple[str, str], Verdict] = {}
@@ -184,7 +187,9 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
 
 
 def _resumes_at_own_offset(run: Ledger) -> bool:
-    """Whether the service joined again, and chose to go on beyond a record that it had not committed."""
+    """Whether the service rejoined and skipped an uncommitted record on purpose, because it stores its own
+    offsets.
+    """
     joins = [join.number for join in run.after_hit("joined") if join.group in run.roles.groups]
     if not (joins and run.service.is_settled):
         return False
@@ -234,7 +239,7 @@ def _why_not_safe(run: Ledger) -> str:
 
 
 def _why_incomplete(run: Ledger) -> str:
-    """Return why a run cannot show all that it should, whatever its service does."""
+    """Return the reason why a run could not reveal every bug that its fault looks for, if there is one."""
     if replica := run.service.failed_replica:
         return (
             f"a second instance of the service {replica.detail}. Let each instance choose its own port and "
@@ -275,13 +280,13 @@ def _is_spread(run: Ledger) -> bool:
 
 
 def _has_stopped(run: Ledger) -> bool:
-    """Whether the groups with missing output have left, and nothing of ours restarts them."""
+    """Whether the groups with missing output have left, and Barnabas does not restart them."""
     workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
     return all(map(run.departure, workers)) and not (run.roles.has_listener or run.history.of("declared"))
 
 
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
-    """Return why a run without a violation or a difference is not judged, if it is not."""
+    """Return the reason why a run without a violation or a difference is not judged, if there is one."""
     placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
     is_equal = isinstance(results[NO_LOSS], Holds) and not reason
     for name in (ORDER,) if _is_spread(run) else placement.tests:
@@ -299,7 +304,10 @@ def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | N
 def _clearance(
     run: Ledger, results: Mapping[str, Result], established: Causes, uncertain: Sequence[Difference]
 ) -> Clearance:
-    """A run is safe if the service settled, its outcome is equal, and it could have shown otherwise."""
+    """Classify a run without a finding.
+
+    It is safe if the service settled with the baseline's outcome, and a bug would have been visible.
+    """
     is_waiting = run.fault.spec.is_retried and run.waiting_group and not run.service.is_settled
     if run.has_failed and is_waiting and (excuse := _excuse(run)):
         return Clearance(False, excuse, has_stopped=True)
@@ -337,7 +345,7 @@ def _clearance(
 
 
 def _losses(run: Ledger, differences: Sequence[Difference], verdicts: Sequence[Verdict]) -> Iterator[Verdict]:
-    """Yield what is missing after a failed test, unless another finding of the run accounts for it."""
+    """Yield a verdict for output that is missing after a failed test, unless another finding explains it."""
     causes = {part.cause for verdict in verdicts for part in (verdict, *verdict.merged)}
     if not run.has_failed or run.service.backlog or not causes <= {*EARLY, "duplicates", "replayed"}:
         return
@@ -376,9 +384,9 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
 def counterparts(
     fault: Fault, runs: Sequence[History], baselines: Sequence[History]
 ) -> list[tuple[History, list[History]]]:
-    """Pair each history that a fault hit with those that may be of the same test without it.
+    """Pair each history that a fault hit with the baseline histories that may belong to the same test.
 
-    A command can start many brokers. A history that is incomplete has no counterpart.
+    A command can start many brokers, so there may be several candidates. An incomplete history is not paired.
     """
     pairs = []
     for run in runs:
@@ -396,7 +404,9 @@ def counterparts(
 
 
 def _agreed(candidates: Sequence[Assessment]) -> Assessment:
-    """Of several brokers that may be the same test's, any one that fits shows that nothing is wrong."""
+    """Keep only the verdicts that hold against every candidate baseline, since any of them may be the right
+    one.
+    """
     causes = set.intersection(*({verdict.cause for verdict in one.verdicts} for one in candidates))
     return Assessment(
         [verdict for verdict in candidates[0].verdicts if verdict.cause in causes],

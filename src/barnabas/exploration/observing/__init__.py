@@ -1,1 +1,1 @@
-"""What a run leaves to judge: the history of its brokers, and the tables and requests of its service."""
+"""The evidence of a run: the history of its brokers, and the tables and HTTP requests of its service."""

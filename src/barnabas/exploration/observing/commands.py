@@ -13,7 +13,10 @@ from barnabas.testing.outcome.rows import BYTES_MAX
 
 
 def read_command(words: Sequence[str], variables: Mapping[str, str]) -> object:
-    """Return a command's rows. Its errors leave out its arguments, which may have a password."""
+    """Run a command and return the rows that it prints.
+
+    Errors omit its arguments, which may contain a password.
+    """
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         child = subprocess.Popen(
             resolved(words),

@@ -1,4 +1,6 @@
-"""What clients did on one broker or cluster during one run, indexed. It knows nothing of their roles."""
+"""The indexed events of one broker or cluster during one run. It does not know which
+clients are the service.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from barnabas.testing.events import Event, Kind, parse_event
 from barnabas.testing.name_patterns import pattern_of
 
 NO_GROUP: Final = ""
-"""Stands for the consumers of a topic that no group reads."""
+"""The group name that is used for consumers without a group."""
 
 
 class Record(NamedTuple):
@@ -39,8 +41,9 @@ class Progress:
         written: by topic, the records that clients stored, also in open transactions.
         visible: the same, without open and aborted transactions.
         commits: the commits that took effect, in order.
-        batches: the same for stored batches.
-        effective_at: for the number of a commit in a transaction, that of the transaction's end.
+        batches: the stored batches that took effect, in order.
+        effective_at: maps the event number of a transactional commit to the event number of the transaction's
+            end.
     """
 
     def __init__(self, readers: Mapping[str, Collection[str]]) -> None:
@@ -88,7 +91,9 @@ class Progress:
                 self._take_effect(event)
 
     def _is_new(self, stored: Event) -> bool:
-        """The retry of an idempotent producer is acknowledged with the offset of its first attempt."""
+        """Whether a batch is not an idempotent producer's retry, which is acknowledged with the offset of the
+        first attempt.
+        """
         key = (*stored.place, stored.topic_id, stored.offset)
         is_new = stored.offset < 0 or key not in self._batches
         self._batches.add(key)
@@ -134,8 +139,8 @@ class History:
         fixture: its pytest fixture, if any.
         recorded: the same events with their real names.
         names: the real name of each topic and group.
-        repeats: of a run without a fault, further such runs, which show what varies in its outcome.
-        starved: the readings of runs without input, which show what is written all the same.
+        repeats: for a baseline, further runs without a fault, which show what varies in the outcome.
+        starved: the readings of runs without input, which show what is written regardless of input.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
@@ -165,7 +170,7 @@ class History:
 
     @classmethod
     def parse(cls, text: str, fixture: str = "") -> History:
-        """Read the JSON lines of a recorder. A line that is torn, or unknown here, makes it incomplete."""
+        """Parse a recorder's JSON lines. An incomplete or unknown line marks the history as incomplete."""
         return cls([parse_event(line) for line in text.splitlines()], fixture)
 
     def of(self, *kinds: Kind) -> list[Event]:
@@ -174,7 +179,9 @@ class History:
         return self._of[kinds].copy()
 
     def general_name(self, text: str) -> str:
-        """Return the name that a fault's filter has here, whether that is a real name or a pattern."""
+        """Return this history's name for the topic or group in a fault's filter, given a real name or a
+        pattern.
+        """
         return next((general for general, name in self.names.items() if name == text), pattern_of(text))
 
     def first(self, *kinds: Kind) -> Event | None:
@@ -193,7 +200,7 @@ class History:
 
     @cached_property
     def norms(self) -> list[Norm]:
-        """What this run and its repeats leave in each table."""
+        """The expected content of each table, from this baseline and its repeats."""
         runs = [self.readings, *(other.readings for other in self.repeats)]
         return norms_of(runs, self.starved) if self.repeats else []
 
@@ -206,7 +213,9 @@ class History:
         return {one.topic: groups[one.topic] or {NO_GROUP} for one in self.of("delivered")}
 
     def replay(self) -> Iterator[tuple[int, Event, Progress]]:
-        """Yield each event with its index and the state after it. The state is one object, which changes."""
+        """Yield each event with its index and the state after it. The same state object
+        is updated each time.
+        """
         progress = Progress(self.groups_by_topic)
         for index, event in enumerate(self.events):
             progress.apply(event)
@@ -230,7 +239,9 @@ class History:
 
     @cached_property
     def _sent(self) -> dict[tuple[str, int], tuple[list[Event], list[int], list[int]]]:
-        """By partition, the deliveries in the order of their offsets, those offsets, and the highest ends."""
+        """An index of each partition's deliveries: sorted by offset, their offsets, and the running maximum
+        of their ends.
+        """
         found = defaultdict(list)
         for one in sorted(self.of("delivered"), key=lambda one: one.offset):
             found[one.place].append(one)
@@ -247,7 +258,7 @@ class History:
 
     @cached_property
     def redeliveries(self) -> set[Event]:
-        """The deliveries that begin before the end of the one before."""
+        """The deliveries that start before the end of the partition's previous delivery."""
         found, ends = set(), dict[tuple[str, int, int], int]()
         for event in self.of("delivered"):
             if event.offset < ends.get((*event.place, event.topic_id), 0):
@@ -257,7 +268,7 @@ class History:
 
     @cached_property
     def committers(self) -> list[str]:
-        """The groups that committed offsets of a topic that they were sent."""
+        """The groups that committed offsets for a topic whose records they received."""
         return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.groups_by_topic))
 
     def began_at_end(self, skipped: Record) -> bool:
@@ -277,6 +288,9 @@ class History:
         return False
 
     def joins_first(self, topic: str) -> bool:
-        """Whether a group had a topic before its first record, so that it may start at the end unnoticed."""
+        """Whether a group was assigned a topic while it was empty.
+
+        Such a run cannot show whether the group starts at the end of the log.
+        """
         kinds = [one.kind for one in self.of("assigned", "seeded", "stored") if one.topic == topic]
         return kinds[:1] == ["assigned"]

@@ -11,7 +11,7 @@ from typing import Final
 from barnabas.testing.outcome.rows import NOW, columns_of, text_of
 
 _DISTINCTIVE_CHARS_MIN: Final = 3
-"""A shorter key or value must be a whole field, since any text may have a 1 in it."""
+"""A key or value shorter than this must match a whole field, because any text may contain a "1"."""
 
 
 def _fields(value: object, now: datetime) -> set[str]:
@@ -23,7 +23,7 @@ def _words(texts: Iterable[str]) -> set[str]:
 
 
 class Original:
-    """A record that may have been set aside."""
+    """An input record that may have gone to a dead letter topic or an error table."""
 
     def __init__(self, key: bytes, value: bytes, position: str, now: datetime) -> None:
         self.key, self.fields = text_of(key), _fields(value, now)
@@ -51,5 +51,7 @@ class Letter:
         return bool(re.search(rf"(?<!\w){re.escape(record.key)}(?!\w)", self._text))
 
     def may_refer_to(self, record: Original) -> bool:
-        """Whether it has a part of the record or its position, or whether that cannot be told."""
+        """Whether this letter may be about a record: it contains part of the record or its position, or that
+        cannot be ruled out.
+        """
         return record.is_binary or record.position <= self._words or not record.words.isdisjoint(self._words)

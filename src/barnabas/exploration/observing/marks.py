@@ -15,11 +15,16 @@ from typing import Any, Final
 from barnabas.testing.seed import Record
 
 PROBES: Final = 3
-"""Two rounds of so many marked copies show where marks appear, and what one copy adds to the outcome."""
+"""The number of marked copies in each of two trial rounds, which show where marks appear and what one copy
+adds.
+"""
 
 OWN_IDS: Final = re.compile(r"(?i)_?id|uuid|(event|message|ce)[_-]?id")
 ALL_IDS: Final = re.compile(r"(?i:(.*[_-])?(uu)?id|idempotency.?key)|.*(Id|ID)")
-"""These may refer to rows that must exist, so they are marked only if OWN_IDS was not enough."""
+"""The names of all id fields.
+
+They may refer to rows that must exist, so they are marked only if marking OWN_IDS was not enough.
+"""
 
 _UUID: Final = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _MARK: Final = re.compile(r"(?<![0-9])[0-9]{9}(?![0-9])")
@@ -32,7 +37,10 @@ def _marked_text(text: str, mark: int) -> str:
 
 
 def _marked_bytes(data: bytes | None, mark: int) -> bytes | None:
-    """Only a plain word is marked, because other data has a format that its reader expects."""
+    """Add a mark to data that is a plain word.
+
+    Other data is left unchanged, because its reader expects a format.
+    """
     if data and re.fullmatch(rb"[\w.:@-]+", data):
         return _marked_text(data.decode(), mark).encode()
     return data
@@ -69,5 +77,5 @@ def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
 
 
 def marks_in(texts: Iterable[str]) -> Counter[int]:
-    """Return each mark with the number of texts that have it."""
+    """Count, for each mark, the texts that contain it."""
     return Counter(mark for text in texts for mark in set(map(int, _MARK.findall(text))))

@@ -20,7 +20,7 @@ Tables = dict[Table, Counter[str]]
 
 @dataclass(slots=True)
 class Reading:
-    """All tables at some time between two events, and why each observer that failed did so."""
+    """The content of all tables, read between two events, and the reason for each observer that failed."""
 
     start: Event
     end: Event
@@ -29,11 +29,11 @@ class Reading:
 
 
 class Readings:
-    """Follows the events of a run.
+    """Rebuilds the content of the observed tables from the events of a run.
 
     Attributes:
         before: the tables before the service got its input.
-        unknown_before: the observers that failed at each reading until then, with the reason.
+        unknown_before: the observers that failed at every reading before the input, with the reason.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -85,7 +85,10 @@ class Readings:
 
     @cached_property
     def numbered(self) -> set[tuple[Table, str]]:
-        """Once the run is over, each table and column whose values the service took from a sequence."""
+        """The (table, column) pairs whose values the service took from a sequence.
+
+        Valid once the run is over.
+        """
         found = set()
         for observer, sequences in self._sequences.items():
             for table, column, key_table, key in sequences.keys:

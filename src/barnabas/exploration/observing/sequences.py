@@ -25,7 +25,9 @@ class Sequences:
 
     @property
     def keys(self) -> list[tuple[str, str, str, str]]:
-        """Each table and column that may have such values, with the table and key that it is or refers to."""
+        """The columns that may hold sequence values, each as table and column, and the table and key that it
+        is or refers to.
+        """
         return [
             (pattern_of(row["table"]), row["column"], pattern_of(row["key_table"]), row["key"])
             for row in self._with("key")

@@ -26,7 +26,7 @@ from barnabas.testing.name_patterns import pattern_of
 _METHODS: Final = {action: kind for action, kind in ALL_KINDS.items() if kind.explored_as}
 
 APPLICATION_KINDS: Final = tuple(action for action, kind in ACTIONS.items() if kind.explored_as == action)
-"""The broker's faults that no client absorbs, in the order in which exploration tries them."""
+"""The broker faults that a client cannot hide from the application, in the order in which they are tried."""
 
 SERVICE_KINDS: Final = tuple(
     dict.fromkeys(
@@ -35,17 +35,17 @@ SERVICE_KINDS: Final = tuple(
         if not (kind.explored_as in APPLICATION_KINDS or kind.is_retried or kind.changes_input)
     )
 )
-"""Those that need a proxy or a declared service, or that only exploration has."""
+"""The faults that need a proxy or a declared service, or that only exploration can inject."""
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
-"""Input that a topic's contract may rule out, with its description."""
+"""The kinds that add unusual input, each with a description of that input."""
 
 PROGRESS_KINDS: Final = {
     kind.explored_as: ACTIONS[kind.variant_of[0]].explored_as
     for kind in _METHODS.values()
     if kind.changes_input and kind.variant_of
 }
-"""Unusual input that is judged only on progress, each with the kind that judges all of it."""
+"""Maps each kind that checks only progress under unusual input to the kind that checks everything."""
 
 _QUALIFIER: Final = re.compile(
     r"(after|broker|from_record)=[0-9]{1,9}|fixture=\w+|(topic|group|input|target|only)=[^=]+"
@@ -67,13 +67,16 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
 
 
 def _names(given: str, own: str, is_pattern: bool) -> bool:
-    """Whether an acceptance's filter names a fault's. A pattern's star may be the end of a random name."""
+    """Whether a filter in an acceptance matches a fault's filter.
+
+    The acceptance's final `*` may be the one that ends a name with a random part.
+    """
     return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A call of a `Faults` method.
+    """One planned fault: a method of `Faults` with its arguments and filters.
 
     Attributes:
         fixture: the pytest fixture to inject it into; all if empty.
@@ -83,7 +86,7 @@ class Fault:
         input: the topic whose records it withholds, if that is not `topic`.
         others: faults in the requests of other APIs, which share its run.
         from_record, target, only: more filters; see `FaultRule`.
-        is_compared: its replay is judged beside a run without it, although clients retry it.
+        is_compared: a replay also runs a baseline, although clients retry this fault.
     """
 
     fixture: str
@@ -102,7 +105,7 @@ class Fault:
     is_compared: bool = False
 
     def __str__(self) -> str:
-        """The line of Python that installs it."""
+        """Return the line of Python that installs this fault."""
         target = self.fixture if self.broker is None else f"{self.fixture}.brokers[{self.broker}]"
         positional, named = self._call
         texts = [f'"{one}"' for one in positional]
@@ -128,17 +131,20 @@ class Fault:
 
     @property
     def needs_comparison(self) -> bool:
-        """Whether its replay needs a run without it for the verdict."""
+        """Whether a replay of this fault needs a baseline run to be judged."""
         return self.is_compared or not self.spec.is_retried
 
     @property
     def counts_all_requests(self) -> bool:
-        """Whether it has no filter and hits one request, as do all faults that 0.5.0 understands."""
+        """Whether the fault has no filter and hits one request.
+
+        Test brokers of 0.5.0 support only such faults.
+        """
         return self.kind == REQUESTS and not (self.topic or self.group or self.is_lasting)
 
     @property
     def file(self) -> str:
-        """The file in which the test brokers of 0.8.0 and earlier look for it, if they understand it."""
+        """The file in which test brokers of 0.8.0 and earlier look for this fault, if they support it."""
         if not self.spec.file:
             return ""
         if self.from_record or self.is_compared or any(fault.only for fault in (self, *self.others)):
@@ -216,7 +222,9 @@ class Fault:
         return fault
 
     def is_covered_by(self, accepted: str) -> bool:
-        """Whether a checked acceptance names this fault, or ends in `*` and agrees in all that it gives."""
+        """Whether a valid acceptance names this fault, or ends in `*` and matches in every part that it
+        specifies.
+        """
         other = Fault.parse(accepted.removesuffix("*"), is_pattern=True)
         if other.method in self.spec.variant_of:
             is_here = all(

@@ -1,7 +1,7 @@
-"""Where exploration places each kind of fault, by what happened in the run without one.
+"""Decides where to inject each kind of fault, from what happened in the baseline.
 
-A function here yields one list for each site, with the most revealing fault first. `request_plan` places the
-faults that clients retry.
+A *site* is a topic, group or server that a fault can hit. Each function here yields one list of faults per
+site, with the one most likely to expose a bug first. `request_plan` places the faults that clients retry.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from barnabas.testing.kinds import ACTIONS
 
 _SHORT_HOLD: Final = ("2",)
 _LONG_HOLD: Final = ("6",)
-"""It outlasts the default auto.commit.interval.ms."""
+"""The argument for a delay that is longer than the default auto.commit.interval.ms."""
 
 _PROMPT_MS: Final = 1_500
 _CLOSING_MS: Final = 500
 _TIMER_MS: Final = 4_000
-"""Before this, an automatic commit with the default interval cannot be due."""
+"""A commit within this time of joining cannot be an automatic commit with the default interval."""
 
 _CALLS_MAX: Final = 4
 
@@ -40,12 +40,12 @@ class Reader(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sites:
-    """The places for faults that the roles and the user's filters allow.
+    """The topics, groups and servers at which the roles and the user's filters allow faults.
 
     Attributes:
         other_written: changelogs, and the test's own topics if the user has named them.
-        supplies: the inputs whose producer may be what the test is about.
-        inferred_test_readers: they only seem to be the test's.
+        supplies: the input topics whose producer may be the service under test.
+        inferred_test_readers: the consumers that are only presumed to be the test's.
     """
 
     base: Ledger
@@ -66,10 +66,11 @@ class Placement:
     """How exploration uses one kind of fault.
 
     Attributes:
-        place: given the sites and the fault without arguments or filters.
-        description: for the manual.
+        place: yields the faults for each site, given the sites and a fault without arguments or filters.
+        description: the text for docs/reference/exploration.md.
         tests: the properties that must hold for a run to be safe.
-        aims_at: the causes after which more of its kind at the same site would only repeat a finding.
+        aims_at: the causes that the fault looks for. Once one is found at a site, further faults of this kind
+            there are skipped.
         redelivers: a run shows nothing unless records are delivered again.
         checks: the properties that can give a finding.
         fallback: the fault that takes its place if it could not be injected.
@@ -85,7 +86,10 @@ class Placement:
 
 
 def group_filter(group: str) -> str:
-    """Return a group's name without its number. Groups with one pattern are told apart by their topic."""
+    """Return a group's name pattern without its `#N` suffix.
+
+    Groups with the same pattern are told apart by their topic.
+    """
     return group.partition("#")[0] if "*" in group else group
 
 
@@ -219,7 +223,9 @@ def _calls_of_first_record(account: Account) -> list[Event]:
 
 
 def _calls_around_first_output(base: Ledger, account: Account) -> list[Event]:
-    """Return the two calls before a service's first output, the latest first, and the two after it."""
+    """Return the two calls before a service's first output, the latest first, and then the two calls after
+    it.
+    """
     first = min((batch.number for output in base.outputs for batch in output.effects), default=0)
     before = [call for call in account.effects if call.number < first]
     return [*before[:-3:-1], *account.effects[len(before) :][:2]]
@@ -230,9 +236,10 @@ def _at_call(fault: Fault, call: Event) -> Fault:
 
 
 def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fault]:
-    """Aim at the last calls before the first commit, and at those of the first record.
+    """Place a fault at the last calls before the first commit, and at the last calls of the first record.
 
-    A batch has another size in each run, so a request that is always the same, as COMMIT is, is named.
+    Batch sizes vary between runs, so a request that never changes, such as COMMIT, is selected by its hash
+    instead of its position.
     """
     if not account.groups:
         return [_at_call(fault, call) for call in _calls_around_first_output(sites.base, account)]
@@ -311,7 +318,10 @@ def _rebalance_held(sites: Sites, fault: Fault) -> Queues:
 
 
 def _at_inputs_of_service(sites: Sites, fault: Fault) -> Queues:
-    """A consumer without effects that nobody has declared may be the test itself."""
+    """Place a fault at each input topic of the service.
+
+    Skip a topic whose consumer is undeclared and has no effects, since it may be the test itself.
+    """
     base = sites.base
     workers = {group for account in base.accounts for group in account.groups}
     for topic in sites.inputs:
@@ -491,4 +501,4 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "add_gaps": Placement(_at_inputs, "Each input topic gets gaps in its offsets."),
     "add_partitions": Placement(_add_partitions, "Each input and output topic gets two more partitions."),
 }
-"""By the name of the fault's method."""
+"""The placement of each fault, by the name of its method."""

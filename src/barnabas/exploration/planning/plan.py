@@ -31,13 +31,13 @@ DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQ
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
 Place = tuple[tuple[str, str], ...]
-"""The qualifiers of a gap's acceptance."""
+"""Where a gap is, as the qualifiers of its acceptance, such as `table=polls`."""
 
 
 def parse_kinds(text: str) -> tuple[str, ...]:
     """Read a comma-separated list of kinds, `default` and `all`, or raise ValueError.
 
-    A leading `!` leaves a kind out, of the default if the list names no other.
+    A leading `!` excludes a kind. A list with only exclusions starts from the default kinds.
     """
     wanted, excluded = set[str](), set[str]()
     for entry in text.replace("-", "_").replace(" ", "").split(","):
@@ -53,7 +53,7 @@ def parse_kinds(text: str) -> tuple[str, ...]:
 
 
 def _admits(patterns: Collection[str], names: Collection[str]) -> bool:
-    """Whether a name passes the patterns, of which those that begin with `!` exclude.
+    """Whether any of the names matches the patterns. A pattern that begins with `!` excludes names.
 
     An empty list of names passes every filter.
     """
@@ -84,7 +84,10 @@ class Scope:
 
     @property
     def is_explicit(self) -> bool:
-        """Whether the user names where faults go, which overrides the guess of what is the test's own."""
+        """Whether the user has named where faults go.
+
+        That overrides the guess about which clients are the test's.
+        """
         return any(not one.startswith("!") for one in (*self.topics, *self.clients))
 
     def admits(self, events: Iterable[Event]) -> bool:
@@ -95,7 +98,7 @@ class Scope:
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request is the test's own, and the user has not asked for faults in that.
 
-        Where roles are only inferred, that is only its seeding.
+        If the roles are only inferred, only the test's writes of input are spared.
         """
         roles = roles_of(base, self.roles)
         if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):
@@ -123,9 +126,9 @@ class Plan:
     """The faults to try, in order, and a description of what they leave out.
 
     Attributes:
-        roles: what it took for input, output and the test's own reading.
+        roles: describes which topics were taken for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
-        source: of the roles; empty if some are only inferred.
+        source: where the roles came from; empty if some are only inferred.
         gaps: what no run can judge, and why.
     """
 
@@ -180,7 +183,9 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
 
 
 def _only(api: str, request: Event, roles: Roles) -> str | None:
-    """Return the filter that keeps a fault from the test's clients; None if only they use the API."""
+    """Return the `only` filter that keeps a fault away from the test's clients, or None if only they use the
+    API.
+    """
     if roles.has_listener:
         return DECLARED_SERVICE
     if api == "Produce":
@@ -195,7 +200,7 @@ def _only(api: str, request: Event, roles: Roles) -> str | None:
 
 
 def _aimed(fault: Fault, targets: Sequence[tuple[Event, History]], scope: Scope) -> Fault | None:
-    """Return a fault so that it spares the test's clients, or None if it could hit only those."""
+    """Restrict a fault so that it spares the test's clients, or return None if it could hit only them."""
     roles = [roles_of(base, scope.roles) for _, base in targets]
     is_known = all(each.source for each in roles) and not scope.is_explicit
     # Only the first request of a polling API is recorded, and the filter moves its fault to the service's.
@@ -271,7 +276,7 @@ def _role_lines(base: Ledger) -> Iterator[str]:
 
 
 def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
-    """Say what the chosen kinds leave out."""
+    """Return notes on what the chosen kinds do not test."""
     roles, history = base.roles, base.history
     if RebalanceMidBatch.explored_as in scope.kinds:
         rebalanced = {fault.group for fault in faults if fault.spec is RebalanceMidBatch}
@@ -310,7 +315,9 @@ def _gaps(base: Ledger, scope: Scope) -> Iterator[tuple[Place, str]]:
 
 
 def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[Place, str]]:
-    """A misspelt filter leaves nothing to explore, which must not look like a pass."""
+    """Yield a gap if the topic or client filters match no request, so that a misspelt filter does not look
+    like a pass.
+    """
     requests = [event for base in bases for event in base.of("request")]
     topics = {topic for event in requests for topic in event.topic.split()}
     for patterns, names in ((scope.topics, topics), (scope.clients, {event.client for event in requests})):
@@ -332,7 +339,7 @@ def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
 
 
 def gaps_of(bases: Sequence[History], scope: Scope) -> dict[Place, str]:
-    """Return what no run can judge, and why."""
+    """Return the gaps that no run can close, each with its reason."""
     complete = [base for base in bases if not base.of("truncated")]
     gaps = (gap for base in complete for gap in _gaps(base_ledger(base, scope.roles), scope))
     return dict([*gaps, *_idle_filters(complete, scope)])

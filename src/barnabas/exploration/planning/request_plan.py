@@ -1,4 +1,6 @@
-"""Plans the faults in the requests that a test sent. Clients retry each, so a correct test passes."""
+"""Plans faults in the requests that a test sent. Clients retry these faults, so a correct
+application passes.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The acceptances of findings, differences and gaps, such as `changed,table=payments,column=attempts`.
+"""Parses and matches acceptances, with which a user allows a finding, a difference or a gap.
 
-An acceptance covers whatever has its label and agrees in all the qualifiers that it gives.
+An example is `changed,table=payments,column=attempts`. An acceptance covers every result that has its label
+and matches all its qualifiers.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _REPEATS: Final = (How.REPEATED, How.REPLAYED)
 _VALID_INPUT: Final = ("aborted", "gaps", "partitions")
-"""Nothing fails under these kinds, so what is accepted for a failure says nothing about them."""
+"""The kinds that only add valid input.
+
+Nothing fails under them, so an acceptance meant for failures does not cover them.
+"""
 
 _QUALIFIERS: Final = {
     **dict.fromkeys(CAUSES, ("topic", "table", "kind")),
@@ -32,7 +36,7 @@ _QUALIFIERS: Final = {
 
 
 class Name(NamedTuple):
-    """Identifies a finding, a difference or a gap. Its text is the acceptance that covers just it."""
+    """Identifies a finding, a difference or a gap. Its text is the narrowest acceptance that covers it."""
 
     label: str
     qualifiers: tuple[tuple[str, str], ...]
@@ -72,12 +76,15 @@ def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
 
 
 def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
-    """Whether marked copies may have used something up, such as a stock."""
+    """Whether a difference may only mean that the marked copies exhausted something, such as a stock."""
     return issubclass(fault.spec, Backlog) and difference.how not in _REPEATS
 
 
 def difference_name(fault: Fault, difference: Difference) -> Name:
-    """Name a difference. What other input than the test's leads to is a decision of its own, by its kind."""
+    """Return the `Name` of a difference.
+
+    If the fault added input, the name includes its kind, so that it is accepted separately.
+    """
     has_other_input = fault.spec.changes_input or may_be_a_limit(fault, difference)
     return Name.of(
         difference.how,
@@ -89,7 +96,7 @@ def difference_name(fault: Fault, difference: Difference) -> Name:
 
 
 def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
-    """Whether a checked acceptance of any form covers a difference."""
+    """Whether a valid acceptance, in any of its forms, covers a difference."""
     if acceptance := parse_acceptance(text):
         own = {**dict(difference_name(fault, difference).qualifiers), "kind": fault.kind}
         is_for_kind = "kind" in dict(acceptance.qualifiers) or acceptance.label == _ANY_DIFFERENCE
@@ -103,7 +110,10 @@ def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
 
 
 def finding_name(fault: Fault, verdict: Verdict) -> Name:
-    """Name a finding by its cause and its table or topic. That of a group has the group's input."""
+    """Return the `Name` of a finding: its cause, and its table or topic.
+
+    A finding about a group uses the group's input topic.
+    """
     topic = ""
     if not verdict.table and verdict.cause != "failure":  # the subject of that is an API
         is_of_group = verdict.cause in ("never_returns", "stuck", "last_offset", "uncommitted")
@@ -115,7 +125,10 @@ def finding_name(fault: Fault, verdict: Verdict) -> Name:
 
 
 def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
-    """Whether a cause with qualifiers covers a finding. A race decides between the two early commits."""
+    """Whether a cause with qualifiers covers a finding.
+
+    `early_commit` and `commit_ahead` cover each other, because timing decides which is reported.
+    """
     labels = EARLY if finding.label in EARLY else (finding.label,)
     return acceptance.label in labels and _agrees(
         acceptance, {**dict(finding.qualifiers), "kind": fault.kind}
@@ -123,7 +136,9 @@ def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
 
 
 def is_wider(text: str, covered: Name) -> bool:
-    """Whether an acceptance goes beyond the place of something that it covers, or allows any harm there."""
+    """Whether an acceptance is broader than a result needs: it covers other places too, or any kind of
+    difference.
+    """
     places = {pair for pair in covered.qualifiers if pair[0] in ("topic", "table", "column", "target")}
     if acceptance := parse_acceptance(text):
         return acceptance.label == _ANY_DIFFERENCE or not places.issubset(acceptance.qualifiers)
@@ -131,19 +146,25 @@ def is_wider(text: str, covered: Name) -> bool:
 
 
 def gap_name(fault: Fault) -> Name:
-    """Name a fault's kind and target. The faults in requests have no target of their own."""
+    """Return the `Name` of the gap for a fault's kind and target.
+
+    Faults of the kind `requests` have no target.
+    """
     target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
     return Name.of(UNJUDGED, kind=fault.kind, target=target)
 
 
 def run_name(fault: Fault) -> Name:
-    """Name the gap of one fault of a kind, without its position, which varies from run to run."""
+    """Return the `Name` of the gap for a single fault.
+
+    It omits the fault's position, which varies between runs.
+    """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return Name(UNJUDGED, (*gap_name(fault).qualifiers, ("fault", ":".join([fault.method, *api]))))
 
 
 def covers_gap(text: str, gap: Name) -> bool:
-    """Whether an acceptance covers a gap. Where every difference is accepted, nothing needs comparing."""
+    """Whether an acceptance covers a gap. `differs` also covers a table or topic that cannot be compared."""
     acceptance, own = parse_acceptance(text), dict(gap.qualifiers)
     labels = (UNJUDGED,) if "kind" in own else (UNJUDGED, _ANY_DIFFERENCE)
     return acceptance is not None and acceptance.label in labels and _agrees(acceptance, own)

@@ -1,7 +1,7 @@
 """What a finding tells its reader: what was expected, and a fix if the evidence shows the cause.
 
-Wrong advice costs more than none. Many bugs leave the same missing or repeated output, so that alone gets
-no fix.
+Wrong advice is worse than none. Many different bugs cause missing or repeated output, so that evidence alone
+gets no fix.
 """
 
 from __future__ import annotations
@@ -56,13 +56,13 @@ _FIXES: Final = {
     "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
     "read_uncommitted": "Set isolation.level=read_committed.",
 }
-"""The causes whose evidence is the mistake itself."""
+"""The fix for each cause whose evidence shows the mistake directly."""
 
 _AT_THE_RECORD: Final = {
     "tombstones": "Handle a null value before decoding it.",
     "poison": "Catch the decoding error, and skip the record or send it to a dead letter topic.",
 }
-"""For a service that was seen to stop at that very record."""
+"""The fixes for a service that was seen to stop exactly at the unusual record."""
 
 _EARLY_FIXES: Final = {
     "early_commit": "Commit an offset only after the output of its records is acknowledged.",
@@ -135,7 +135,9 @@ _LIBRARIES: Final = {
         'pass `auto_offset_reset="earliest"`',
     ),
 }
-"""By the name that a client gives in ApiVersions (KIP-511), or else the first word of its default id."""
+"""The client libraries, by the name that they send in ApiVersions (KIP-511), or else by the first word of
+their default client id.
+"""
 
 _SPRING_GIVES_UP: Final = (
     "Spring's default error handler gives up after ten attempts. Declare a `DefaultErrorHandler` with "
@@ -230,7 +232,7 @@ def guidance(verdict: Verdict) -> list[tuple[str, str]]:
 
 
 def assumption(verdict: Verdict) -> str:
-    """Return what a finding takes for granted, if a correct design can differ in that."""
+    """Return the assumption behind a finding, if a correct design might not meet it."""
     if not (verdict.link and verdict.cause in ("early_commit", "lost")):
         return ""
     if verdict.cause == "lost" and verdict.table:

@@ -1,4 +1,4 @@
-"""Each kind of fault in the words of a developer who does not know its name."""
+"""Describes each kind of fault for a developer who does not know its name."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ _BY_KIND: Final = {
 
 
 def text_of(kind: str) -> FaultText:
-    """Return the words for a kind, or general ones for a pattern or a kind that has none."""
+    """Return the description of a kind of fault, or a generic one for a pattern or a kind without its own."""
     return _BY_KIND.get(kind, FaultText("after a failure", f"injected the fault {kind}"))
 
 

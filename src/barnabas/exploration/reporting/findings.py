@@ -70,7 +70,7 @@ class Outcome:
         is_hit: the fault hit a request.
         failure: one line, or None if the run passed.
         details: the traceback or output.
-        report: of the brokers, if the user asked for it.
+        report: the brokers' failure report, if the user asked for it.
     """
 
     is_hit: bool
@@ -96,27 +96,28 @@ class Findings:
     Attributes:
         tried: how many faults hit a request.
         broken: the faults with a confirmed finding, each with its first run.
-        unconfirmed: the faults that gave one only once, or that hit no request when the test failed.
+        unconfirmed: the faults whose finding did not recur, or that hit no request in a run in which the test
+            failed.
         left: how many faults exceeded the budget.
         is_repeatable: False if the search stopped because the test failed without a fault.
         known: the faults with an accepted finding. They are not in `broken`.
         unreached: the faults that hit no request.
-        verdicts: of each fault in `broken`.
+        verdicts: the verdict of each fault in `broken`.
         safe: the faults whose run is shown to be safe.
         used: the acceptances that covered a finding.
         runs: how often the test ran, with the runs that confirm a finding.
         unjudged: the faults with neither a finding nor a safe run, each with the reason.
-        repeats: the faults that were left out, because the cause that they aim at was established.
+        repeats: the faults that were skipped, because the cause that they look for was already confirmed.
         held: for each property, the number of safe runs in which it held.
-        topics: those whose Produce requests a fault hit.
+        topics: the topics whose Produce requests a fault hit.
         differing: the faults whose run differs and has no finding.
-        differences: of those runs, and what an accepted finding does not explain in its run.
+        differences: the differences of those runs, and those that an accepted finding does not explain.
         partial: the faults in `differing` whose run could not show everything, each with the reason.
         harmless: the faults in `unjudged` that missed the service, or are known to have done no harm.
         partly_safe: the faults in `safe` whose run could not compare everything, each with what it left out.
         exits: how the service ended by itself, in each run in which it did.
-        stop_reason: why it is not repeatable.
-        baselines: the runs without a fault, with what any run without input has shown.
+        stop_reason: why the search stopped, if `is_repeatable` is False.
+        baselines: the runs without a fault, including what any run without input has shown.
         covered: each acceptance in `used`, with each finding that it covered.
     """
 
@@ -175,7 +176,10 @@ def _is_fault(acceptance: str) -> bool:
 
 
 def check_acceptance(text: str) -> str:
-    """Return the text of a CAUSE, FAULT, FAULT*, difference or gap, or raise ValueError."""
+    """Validate an acceptance and return its text, or raise ValueError.
+
+    It may name a cause, a fault, a fault ending in `*`, a difference or a gap.
+    """
     if _is_fault(text):
         fault = Fault.parse(text.removesuffix("*"), is_pattern=True)
         if text.endswith("*") and (fault.after or fault.from_record or fault.broker is not None):
@@ -184,7 +188,9 @@ def check_acceptance(text: str) -> str:
 
 
 def accepted_as(verdict: Verdict) -> list[str]:
-    """Return the causes whose acceptance covers a verdict: its own, and those with less evidence for it."""
+    """Return the causes that a user can accept to cover a verdict: its own, and those that the same harm gets
+    with less evidence.
+    """
     cause, kinds = verdict.cause, [event.kind for event in verdict.events]
     causes = [cause, *_WIDER_CAUSES.get(cause, ())]
     is_only_missing = verdict.basis is Basis.FAILED_TEST and not verdict.table
@@ -208,7 +214,9 @@ def parts_of(verdict: Verdict) -> list[Verdict]:
 
 
 def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
-    """Return each harm of a finding, since one table's acceptance must not cover another's."""
+    """Return each part of a finding by its `Name`, so that one table's acceptance does not cover another
+    table.
+    """
     # While all its output is refused, even an outbox has none.
     is_refused = fault.is_lasting and not any(run.of("lifted") for run in verdict.histories)
     parts: dict[Name, Verdict] = {}
@@ -223,7 +231,9 @@ def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
 def apply_acceptances(
     accepted: Sequence[str], fault: Fault, verdict: Verdict
 ) -> tuple[list[tuple[str, Name]], Verdict | None]:
-    """Return each acceptance with each harm of a finding that it covers, and what is left of the finding."""
+    """Return each acceptance paired with the parts of a finding that it covers, and the
+    rest of the finding.
+    """
     whole, uses, rest = _covering_all(accepted, fault, verdict), list[tuple[str, Name]](), []
     for name, part in named_parts(fault, verdict).items():
         own = [
@@ -240,13 +250,15 @@ def apply_acceptances(
 
 
 def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the acceptances that cover a finding, or none unless they cover all of it."""
+    """Return the acceptances that together cover all of a finding, or none if a part remains."""
     uses, rest = apply_acceptances(accepted, fault, verdict)
     return set() if rest else {text for text, _ in uses}
 
 
 def _covering_all(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the bare causes and the faults that cover a finding, wherever its harm is."""
+    """Return the acceptances that cover a finding in any table or topic: causes without qualifiers, and
+    faults.
+    """
     causes = accepted_as(verdict)
     faults = [fault]
     if "early_commit" in causes and fault.method not in NO_FAULT.spec.variant_of and not verdict.table:
@@ -281,7 +293,7 @@ def headline(verdict: Verdict, outcome: Outcome) -> str:
 
 
 def uncompared(*, has_failed: bool) -> str:
-    """Return the result of a replay that has no run without its fault."""
+    """Return the result of a replay that has no baseline to compare with."""
     result = "failed" if has_failed else "passed"
     return f"the test {result} with the fault; add ,compare=yes to judge its outcome"
 

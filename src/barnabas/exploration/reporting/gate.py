@@ -26,12 +26,12 @@ OVER_BUDGET: Final = "its faults exceed the budget"
 
 @dataclass(slots=True)
 class Item:
-    """A difference or a gap.
+    """A difference or a gap, as the summary lists it.
 
     Attributes:
-        faults: those whose runs show it.
-        roles: the options that would settle it.
-        may_be_a_limit: marked copies may have used something up.
+        faults: the faults whose runs show it.
+        roles: the role options that would remove the doubt.
+        may_be_a_limit: it may only mean that the marked copies exhausted something, such as a stock.
         is_acceptable: False for a gap of an exploration that judged no run.
     """
 
@@ -45,17 +45,22 @@ class Item:
 
     @property
     def is_offered(self) -> bool:
-        """Whether its acceptance is printed. A kind that never ran needs a larger budget instead."""
+        """Whether the summary offers an acceptance for it.
+
+        A kind that never ran needs a larger budget instead.
+        """
         return self.is_acceptable and not self.is_accepted and self.text != OVER_BUDGET
 
 
 class Gate:
-    """The differences and gaps of one exploration.
+    """The differences and gaps of one exploration, matched against the user's acceptances.
 
     Attributes:
         gaps: each kind of fault and target without a judged run, each other fault that was not judged, and
-            what no run can judge. A harmless fault is none if others of its kind tested its properties.
-        used: the acceptances that cover one of those, and `covered`, each with what it covers.
+            what no run can judge. A harmless fault is no gap if others of its kind tested the same
+            properties.
+        used: the acceptances that cover a difference or a gap.
+        covered: each of those acceptances, paired with what it covers.
     """
 
     def __init__(self, findings: Findings, plan: Plan, accepted: Sequence[str]) -> None:
@@ -67,7 +72,10 @@ class Gate:
 
     @property
     def _has_judged_run(self) -> bool:
-        """A finding in the run without a fault does not count, nor does a fault that was left out for it."""
+        """Whether any run with an injected fault was judged.
+
+        Findings in the baseline and skipped faults do not count.
+        """
         findings = self._findings
         return any(fault.is_injected and fault not in findings.repeats for fault in findings.judged)
 

@@ -1,4 +1,4 @@
-"""The acceptances that a summary offers: what each means in production, and how to do without it."""
+"""The acceptances that a summary offers: what each allows in production, and how to avoid needing it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from barnabas.exploration.reporting.findings import printable
 from barnabas.exploration.reporting.gate import OVER_BUDGET
 
 BY_DESIGN: Final = ("duplicates", "replayed", "early_commit")
-"""The causes that a correct service can have. No acceptance is offered for any other."""
+"""The causes that a correct design can produce. The summary offers no acceptance for any other cause."""
 
 _HELD_BACK: Final = ("missing", "uncertain", "early_commit", "replayed")
 _MEANINGS: Final = {
@@ -73,7 +73,7 @@ _REMEDIES: Final = {
     "check in your code that each commit follows its write, and accept this gap",
     "this filter": "Correct the filter",
 }
-"""A part of the reason for a gap -> how to close it."""
+"""Advice on how to close a gap, by a substring of the gap's reason."""
 
 
 def gap_subject(name: Name) -> str:
@@ -116,7 +116,10 @@ def meaning(name: Name) -> str:
 
 
 def block(offered: Iterable[str], file: Path | None, present: Sequence[str]) -> str:
-    """Return the acceptances as TOML, after the file's own. A new loss or replay is commented out."""
+    """Return the existing and the offered acceptances as TOML.
+
+    An offered one that allows a loss or a replay is commented out.
+    """
     if not (new := [text for text in dict.fromkeys(offered) if text not in present]):
         return ""
     table = "tool.barnabas.explore" if file and file.name == "pyproject.toml" else "explore"

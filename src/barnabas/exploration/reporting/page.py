@@ -28,7 +28,10 @@ _WITH_FINDINGS: Final = '<article class="with-findings">'
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One cause. `timelines` has the run with the fault and the one without, unless it has no history."""
+    """One finding on the page.
+
+    `timelines` shows the run with the fault and the baseline, if there is a history.
+    """
 
     cause: str
     sentence: str
@@ -91,7 +94,7 @@ def section_of(name: str, summary: Summary, replay: Callable[[Fault], str]) -> S
 
 
 def prepare(file: str) -> Path:
-    """Empty a report's file, so that no earlier result passes for this one, or raise ValueError.
+    """Empty the report file, so that an old report cannot be mistaken for this one, or raise ValueError.
 
     Call it before the exploration, which may take minutes.
     """

@@ -9,7 +9,7 @@ from typing import Final, TextIO
 from barnabas.testing.processes import now_s
 
 _LOG_INTERVAL_S: Final = 30
-"""Some CI systems end a job that stays silent."""
+"""How often progress is logged without a terminal. Some CI systems end a job that stays silent."""
 
 
 class ProgressLine:

@@ -50,7 +50,7 @@ def _some(faults: Sequence[Fault]) -> str:
 
 
 def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
-    """Name the requests and the kinds that get no faults in any test."""
+    """Name the requests and the kinds of faults that are not explored in any test."""
     lines = []
     if unplanned:
         lines.append(f"not explored: requests that get no faults: {', '.join(unplanned)}")
@@ -65,7 +65,8 @@ class Summary:
 
     Attributes:
         option: how the user writes an option, with `{}` for its name.
-        role_option: what the user writes before a role, and `accept_option`, before an acceptance.
+        role_option: what the user writes before a role.
+        accept_option: what the user writes before an acceptance.
         run_lines: the result of each fault.
         mode: says whether it is strict, and names its configuration file.
     """
@@ -145,7 +146,9 @@ class Summary:
 
     @property
     def offered(self) -> list[str]:
-        """The acceptances of what is not yet accepted, except for findings that no design explains."""
+        """The acceptances to offer for results that are not yet accepted, except findings that no correct
+        design produces.
+        """
         names = [name for fault in self.findings.broken for name in self._offered_for(fault)]
         names += (item.name for item in (*self.gate.differences, *self.gate.gaps) if item.is_offered)
         return list(dict.fromkeys(map(str, names)))
@@ -155,7 +158,10 @@ class Summary:
         return block(self.offered, self.file, self.accepted_in_file)
 
     def _offered_for(self, fault: Fault) -> list[Name]:
-        """If only a failed test shows a finding, the test has said that it is no design."""
+        """Return the acceptances to offer for a fault's finding.
+
+        None is offered if a failed test confirmed it, since the test shows that it is unintended.
+        """
         parts = named_parts(fault, self.findings.verdicts[fault])
         return [
             name
@@ -164,7 +170,9 @@ class Summary:
         ]
 
     def _finding_lines(self, replay: Callable[[Fault], str]) -> list[str]:
-        """One cause can have several bugs behind it, so each kind of fault and each table gets a line."""
+        """Describe a finding with a line for each kind of fault and table, because one cause can come from
+        several bugs.
+        """
         lines, shown, offered = [], set[tuple[str, ...]](), set[Name]()
         for fault in (fault for faults in self.findings.by_cause() for fault in faults):
             first, outcome = self.findings.verdicts[fault], self.findings.broken[fault]

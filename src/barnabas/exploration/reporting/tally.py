@@ -12,7 +12,10 @@ from barnabas.exploration.reporting.findings import Findings
 RESULTS: Final = ("safe", "partly safe", "differs", "broke", "not judged", "not run")
 
 Tally = dict[str, list[int]]
-"""For each kind, how many faults have each of the RESULTS. It is JSON, since it travels between processes."""
+"""For each kind, how many faults have each of the RESULTS.
+
+It is plain JSON, so that processes can exchange it.
+"""
 
 
 def tally_of(findings: Findings, plan: Plan) -> Tally:

@@ -14,7 +14,7 @@ from barnabas.testing.events import Event
 INPUT, OUTPUT, COMMITS = range(3)
 
 _NEAR_ROWS: Final = 6
-"""A long run shows only this many rows around each that matters."""
+"""How many rows a long timeline shows around each important event."""
 _ROWS_MAX: Final = 60
 _KEYS_MAX: Final = 6
 
@@ -61,18 +61,18 @@ _WRONG_COMMITS: Final = {
     "last_offset": "wrong: one too low",
     "bypassed_transaction": "wrong: outside the transaction",
 }
-"""The causes whose decisive commit is the mistake, each with the mark of that commit."""
+"""The causes whose mistake is a commit, each with the label that the timeline puts on that commit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """An event, or a gap if it has no `seconds`.
+    """One row of a timeline: an event, or a marker for omitted events if it has no `seconds`.
 
     Attributes:
-        lane: None spans all lanes.
-        tone: a class of the console's style.
+        lane: the column of the timeline. None spans all lanes.
+        tone: a CSS class of the console.
         actor: its group or client id.
-        mark: says that it has the record of the finding, or a repeated one.
+        mark: a label for an event that has the finding's record, or a repeated record.
     """
 
     text: str
@@ -86,7 +86,9 @@ class Row:
 
 
 def timelines(verdict: Verdict) -> list[list[Row]]:
-    """Return the rows of the run with the fault and of the run without, or nothing without histories."""
+    """Return the timelines of the run with the fault and of the baseline, or nothing if there are no
+    histories.
+    """
     if not verdict.histories:
         return []
     run, base = verdict.histories
@@ -107,7 +109,7 @@ def timelines(verdict: Verdict) -> list[list[Row]]:
 
 
 def _is_shown(roles: Roles, event: Event) -> bool:
-    """The test's own writing and reading, and background calls, would hide the service's work."""
+    """Whether the timeline shows an event. It omits the test's own reads and writes, and background calls."""
     if event.kind == "stored":
         return event.topic not in roles.seeds
     if event.target:
@@ -118,7 +120,7 @@ def _is_shown(roles: Roles, event: Event) -> bool:
 
 
 def _marks(history: History, record: Record | None, label: str) -> dict[int, str]:
-    """Return the mark of each event that has one, by its number."""
+    """Return the labels of the highlighted events, by event number."""
     marks = {one.number: "sent again" for one in history.redeliveries}
     stored = set[tuple[str, tuple[str, str]]]()
     for batch in history.end.batches:

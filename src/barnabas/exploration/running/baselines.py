@@ -1,4 +1,4 @@
-"""Runs a test without a fault until there is enough to compare with."""
+"""Runs a test without a fault as often as needed to get the baselines that other runs are compared with."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from barnabas.exploration.running.expectation import Expectation, why_unread, wi
 _TRIES: Final = 3
 _GLANCE_S: Final = 3
 _SEARCH_S: Final = 20
-"""How long readings may delay the body of a test that shows no sign of a cleanup, and of one that does."""
+"""How long readings may delay a test's body: `_GLANCE_S` normally, and `_SEARCH_S` if the test seems to
+delete rows.
+"""
 
 
 class NoBaselineError(Exception):
@@ -52,9 +54,10 @@ def baselines_of(
     *,
     is_strict: bool = False,
 ) -> tuple[list[History], Expectation]:
-    """Return the histories to compare with, and what the reruns need to know. Raises NoBaselineError.
+    """Return the baseline histories, and what the reruns should expect. Raises NoBaselineError.
 
-    A second run shows what varies. Only strict mode spends one on a test whose outcome is all in Kafka.
+    A second baseline shows which values vary. If the outcome is entirely in Kafka, only a strict exploration
+    runs one.
     """
     test_tables = [pattern for role, pattern in given if role == TEST_TABLE]
     if _problem(first) or test_tables:  # the first run has recorded those too

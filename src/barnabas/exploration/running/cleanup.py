@@ -1,7 +1,7 @@
 """Keeps the outcome of a test that empties its tables before its body ends.
 
-The outcome is also read while the body runs, after each step of the service. For a table that the test then
-empties, the last of those readings stands in, if the service had settled by then.
+The tables are also read while the body runs, after each step of the service. If the test then empties a
+table, the last of those readings is used instead, provided that the service had settled by then.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from barnabas.testing.outcome.tables import UnreadableError
 
 _COMMIT_WAIT_S: Final = 1
 _CLEANUP_MS: Final = 1_000
-"""A reading so long before the end of the body is taken to precede the cleanup."""
+"""A reading at least this long before the end of the test's body is assumed to precede the test's cleanup."""
 
 
 def _has_written(readings: Readings, reading: Reading, table: Table) -> bool:
@@ -50,7 +50,7 @@ def emptied_tables(history: History, given: GivenRoles) -> Iterator[Table]:
 
 
 def _delivered(events: Sequence[Event]) -> dict[str, int]:
-    """Count the records of each topic that was committed, so that the test's own reading is left out."""
+    """Count the delivered records of each topic that has commits, which leaves out the test's own reading."""
     history = History(events)
     return {commit.topic: history.end.received[commit.topic] for commit in history.end.commits}
 
@@ -73,14 +73,19 @@ class EarlyReadings:
         stage.observers.allow_early_readings(delay_s)
 
     def follow(self) -> None:
-        """Read after each commit and output, until the body ends. A proxy reads after each call by itself."""
+        """Read the outcome after each commit and output, until the test's body ends.
+
+        A proxy triggers its own reading after each call.
+        """
         stage, count = self._stage, 0
         while not (self._has_body_ended.wait(0.01) or stage.is_over.is_set()):
             if count != (count := len(stage.of("committed", "stored"))):
                 stage.observers.read("working")
 
     def read_when_settled(self) -> None:
-        """Read once the service has committed, if it does so soon. Its calls would show as much."""
+        """If the service has made no visible work call, wait briefly for its commit and then read the
+        outcome.
+        """
         stage = self._stage
         if stage.observers.all and stage.of("delivered") and not _work(stage.events):
             stage.observers.read_early(
@@ -88,7 +93,7 @@ class EarlyReadings:
             )
 
     def end(self, *, has_more_input: bool) -> None:
-        """After the body, make each further reading include what the test has deleted."""
+        """After the test's body, add the rows that the test deleted to every further reading."""
         stage, self._may_change = self._stage, has_more_input
         self._has_body_ended.set()
         stage.observers.allow_early_readings(0)

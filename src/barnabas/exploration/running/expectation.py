@@ -1,4 +1,4 @@
-"""What the runs without a fault tell a rerun about when its service is done."""
+"""Learns from the baselines what a rerun must wait for before its service counts as done."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ from barnabas.testing.name_patterns import pattern_of
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
-    """It says how long to wait and what to record, and never decides a verdict.
+    """What a rerun should wait for and record, learned from the baselines. It never decides a verdict.
 
     Attributes:
-        lagging: the patterns of the groups that keep some lag, as one that never commits does.
-        outcomes: the norms of each broker of the test or command.
-        has_input: False if the service reads no topic. Without a fault, it then has `sent` records.
-        early_readings_s: the outcome is also read during the test's body, which may delay that this long.
+        lagging: the patterns of the groups that always keep some lag, such as one that never commits.
+        outcomes: the expected tables for each broker of the test or command.
+        has_input: False if the service reads no topic. `sent` is then the number of records that it writes in
+            the baseline.
+        early_readings_s: how long readings of the outcome may delay the test's body.
         emptied: each observer and table that the test empties before its body ends.
         written: the most records that the clients of one broker stored.
         test_tables: the patterns of the tables that the user says are the test's own.
@@ -56,7 +57,7 @@ class Expectation:
 
 
 def why_unread(history: History) -> str:
-    """Return why a run has no outcome although it has observers, if so."""
+    """Return the reason why a run's observers gave no outcome, if that happened."""
     readings = history.readings
     if readings.sources and not readings.final:
         return "the run ended before its outcome was read"
@@ -69,7 +70,7 @@ def _has_outcome(history: History) -> bool:
 
 
 def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> list[History]:
-    """Return the baselines, each with the history of the same test in another run without a fault."""
+    """Return the baselines, each with a second fault-free history of the same test attached."""
     unpaired = sorted(filter(_has_outcome, others), key=lambda history: history.events[0].time_ms)
     paired = {}
     for base in sorted(filter(_has_outcome, baselines), key=lambda history: history.events[0].time_ms):
@@ -84,7 +85,7 @@ def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> lis
 
 
 def with_starved(base: History, starved: Sequence[History]) -> History:
-    """Return a baseline that knows the outcome of a run without input."""
+    """Return a baseline with the outcome of a run without input attached."""
     result = History(base.recorded, base.fixture)
     result.repeats = base.repeats
     result.starved = [

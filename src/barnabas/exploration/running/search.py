@@ -1,8 +1,8 @@
 """Runs a test with its faults, and confirms each new finding before it reports it.
 
-Time is saved where a run could add nothing. Faults in the requests of different APIs share a run, and run
-alone only if that one is not clean. A cause is confirmed once, and the faults that aim at it are then left
-out. A rerun ends when it has gone quiet with a result that an earlier run kept to its end.
+Three shortcuts save time. Faults in the requests of different APIs share a run, and run separately only if
+that run shows a problem. Once a cause is confirmed, the faults that look for it are skipped. A rerun ends
+early if it goes idle with a result that an earlier run kept until its end.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ from barnabas.exploration.running.expectation import with_repeats, with_starved
 from barnabas.testing.kinds import REQUESTS, RestartWaiting
 
 IsCertain = Callable[[Sequence[History]], bool]
-"""Given the histories of a run that has gone quiet, says whether it may be ended."""
+"""A function that takes the histories of an idle run, and returns whether the run may be ended early."""
 
 _SHARED_FAILURES_MAX: Final = 2
-"""After this many shared runs that were not clean although each fault's own run is, sharing saves no time."""
+"""Sharing runs stops after this many of them showed a problem that no single fault reproduced."""
 
 _OF_A_REPEAT: Final = (
     "duplicates",
@@ -65,7 +65,10 @@ _CHANCES_MAX: Final = 3
 _STAYED_AWAY_MS: Final = 5_000
 
 _REQUEST_RUNS_MIN: Final = 5
-"""So many runs have every fault at the first request of each API."""
+"""The least number of runs for faults in requests.
+
+It is enough for every fault at the first request of each API.
+"""
 
 
 class _NotRepeatableError(Exception):
@@ -91,7 +94,10 @@ def assess_outcome(
 
 
 def for_replay(fault: Fault, outcome: Outcome) -> Fault:
-    """Return the fault that replays a finding. If the test passes, only a comparison shows it."""
+    """Return the fault to print in a finding's replay command.
+
+    If the test passes, the replay must run a baseline too.
+    """
     return replace(fault, is_compared=True) if fault.spec.is_retried and outcome.failure is None else fault
 
 
@@ -100,7 +106,10 @@ def _count(histories: Sequence[History], topic: str) -> int:
 
 
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
-    """Return what a second run must repeat. Which label a loss or a failed test gets may depend on a race."""
+    """Return what a second run must repeat to confirm these verdicts.
+
+    Causes between which timing decides count as the same.
+    """
     return {
         OF_AN_EARLY_COMMIT
         if verdict.cause in OF_AN_EARLY_COMMIT
@@ -110,13 +119,19 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
 
 
 def _stopper(fault: Fault) -> str:
-    """Name what the application meets. It may stop for good at one error, and come back after another."""
+    """Return a key for the kind of error that the application sees.
+
+    It may stop permanently at one kind, and recover from another.
+    """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return (*api, *fault.spec.variant_of, fault.method)[0]
 
 
 def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
-    """Group the faults that may share a run: at most one for each API. A rebalance could hide a loss."""
+    """Group the faults into shared runs, with at most one fault per API.
+
+    A rebalance runs alone, because it could hide a loss.
+    """
     runs: dict[object, list[Fault]] = {}
     counts = Counter[tuple[str, str]]()
     for position, fault in enumerate(faults):
@@ -129,7 +144,10 @@ def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
 
 
 def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
-    """Return the first runs. Beside other kinds, faults in requests get a quarter of what those leave."""
+    """Return the runs that fit the budget.
+
+    If other kinds are on, faults in requests get a quarter of the budget that those leave.
+    """
     of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
     others = len(runs) - len(of_requests)
     excess = set(of_requests[max(_REQUEST_RUNS_MIN, (budget - others) // 4) :] if others else ())
@@ -138,7 +156,10 @@ def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
 
 @dataclass(frozen=True, slots=True)
 class _Result:
-    """What became of a fault: its clearance, and any confirmed verdicts. Without either, it never ran."""
+    """The result of one fault: its clearance, and any confirmed verdicts.
+
+    If it has neither, the fault never ran.
+    """
 
     fault: Fault
     outcome: Outcome = field(default_factory=lambda: Outcome(False))
@@ -149,14 +170,16 @@ class _Result:
 
 @dataclass(slots=True, kw_only=True)
 class _Search:
-    """`examine` may run on several threads. Only `record` changes the results, in the order of the plan.
+    """The state of one search for faults that break a test.
+
+    `examine` may run on several threads. Only `record` changes the results, in the order of the plan.
 
     Attributes:
-        starved: for some input topics, the run in which they could not be read.
+        starved: by input topics, the run in which those topics were withheld from the service.
         seen: the cause and subject of each verdict that a complete run gave.
-        confirmed: the same, of those that were confirmed.
+        confirmed: the cause and subject of each confirmed verdict.
         stays_stopped: the faults after which a complete run failed, and the application did not restart.
-        unshared: the APIs whose faults run alone, because the run of one was not clean.
+        unshared: the APIs whose faults run alone, because one of them showed a problem.
         has_passed_again: some rerun has passed, so the test can be repeated.
     """
 
@@ -244,7 +267,10 @@ class _Search:
         return results
 
     def _judged(self, result: _Result) -> _Result:
-        """In strict mode, try once more if a run was not judged. A lasting fault would end the same way."""
+        """Run a fault, and in a strict exploration retry it once if it was not judged.
+
+        A lasting fault is not retried, because it would end the same way.
+        """
         clearance = result.clearance
         if (
             not self.is_strict
@@ -258,9 +284,10 @@ class _Search:
         return self._attempt(result.fault)
 
     def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
-        """Run faults together, and return those that hit, or None if one could hide another's effect.
+        """Run several faults together, and return those that hit, or None if one could have hidden another's
+        effect.
 
-        A redelivery repairs a loss, and a delay lets a test miss duplicates.
+        For example, a redelivery repairs a loss, and a delay can make a test miss duplicates.
         """
         together = replace(faults[0], others=tuple(faults[1:]))
         outcome = self.run(together)
@@ -329,13 +356,18 @@ class _Search:
         return False
 
     def _is_established(self, fault: Fault, verdict: Verdict) -> bool:
-        """Whether one more sight of a confirmed cause leaves the result of the exploration as it is."""
+        """Whether a verdict is already confirmed and reported or accepted, so that seeing it again changes
+        nothing.
+        """
         key = verdict.cause, verdict.subject
         is_reported = any(key == (one.cause, one.subject) for one in list(self.findings.verdicts.values()))
         return key in self.confirmed and (is_reported or bool(covering(self.accepted, fault, verdict)))
 
     def _hit_seeding(self, fault: Fault, outcome: Outcome) -> bool:
-        """Requests do not arrive in the same order in every run, so a fault can hit what the plan spared."""
+        """Whether a fault hit only the test's own requests.
+
+        The order of requests varies between runs, so that can happen despite the plan.
+        """
         hits = [hit for history in outcome.histories for hit in history.of("fault")]
         return (
             fault.kind == REQUESTS
@@ -350,7 +382,7 @@ class _Search:
         return control
 
     def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
-        """Return the verdicts that a second run repeats, also when compared with a new run without faults."""
+        """Return the verdicts that recur in a second run, also when compared with a new baseline."""
         last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
         if not (again := _identities(verdicts) & _identities(found.verdicts)):
             return []
@@ -361,7 +393,7 @@ class _Search:
         return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
     def _is_caused(self, fault: Fault, verdict: Verdict) -> bool:
-        """Whether output needs the input. It may be another test's."""
+        """Whether the output really depends on the input, and is not another test's."""
         if not verdict.link or verdict.table:
             return True
         sources, sink = verdict.link
@@ -436,7 +468,7 @@ class _Search:
 
 
 def _own_exits(fault: Fault, outcome: Outcome) -> list[str]:
-    """Return how the service ended, each time that no signal of ours made it."""
+    """Describe each exit of the service that no signal from Barnabas caused."""
     exits = [event.detail for history in outcome.histories for event in history.of("exited")]
     return [] if fault.spec.signal or fault.spec is RestartWaiting else exits
 
@@ -456,7 +488,7 @@ def _explains(verdict: Verdict, difference: Difference) -> bool:
 
 
 def _has_waited(history: History) -> bool:
-    """Whether a run went on for a while after its groups had left, long enough for a restart."""
+    """Whether a run continued long enough after its groups had left for a restart to show."""
     moves = history.of("fault", "joined", "delivered")
     return not moves or history.events[-1].time_ms - moves[-1].time_ms > _STAYED_AWAY_MS
 
@@ -493,7 +525,7 @@ def search(
     A fault breaks the test if it gives the same verdict twice, and the test then passes without it.
 
     Args:
-        name, replay: return a fault's display name, and the command that replays it.
+        name, replay: functions that return a fault's display name, and the command that replays it.
         show: prints each result.
         accepted: known findings, as `check_acceptance` returns them.
         baselines: the histories of the first run.

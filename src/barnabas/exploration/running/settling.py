@@ -1,6 +1,6 @@
-"""Ends a run: runs the script of its fault, waits for the service, and records what it left behind.
+"""Finishes a run: runs the fault's script, waits for the service, and records what it left behind.
 
-It only waits and records. The properties judge.
+This module only waits and records. The property checks judge the result.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 _BROKER_IS_DOWN: Final = (ClientError, NoBrokerError, RuntimeError, TimeoutError)
 _LETTERS_MAX: Final = 500
-"""With more letters or more input than this, nobody looks for the one in the other."""
+"""Dead letters are not matched to input records if there are more than this many of either."""
 
 
 class Settling:
@@ -46,7 +46,7 @@ class Settling:
         waits_for_lag: False if the service is not waited for.
 
     Attributes:
-        has_backlog: the script of its fault has added input.
+        has_backlog: the fault's script has added input.
     """
 
     def __init__(
@@ -81,7 +81,9 @@ class Settling:
             self._play(steps, rules)
 
     def read_at_first_write(self, withholding: Rule) -> None:
-        """Read the outcome when the test has written its first record, and then let that be delivered."""
+        """Read the outcome after the test writes its first record, and only then let that record be
+        delivered.
+        """
 
         def steps() -> None:
             if self._stage.wait_for(lambda: self._stage.of("seeded", "stored")):
@@ -98,7 +100,7 @@ class Settling:
         self._threads[-1].start()
 
     def end(self) -> bool:
-        """End the fault's script, and return whether that has noted a hit."""
+        """Stop the fault's script. Return whether it triggered the fault."""
         self._stage.is_over.set()
         for thread in self._threads:
             thread.join()
@@ -142,8 +144,8 @@ class Settling:
     def _ask_for_commit(self, rules: ExitStack) -> None:
         """Rebalance a group that has done all its work, and whose last commit failed.
 
-        KafkaJS repeats such a commit only with the next record, and so looks like a consumer that hangs.
-        Only a consumer that still runs joins again and commits.
+        KafkaJS repeats such a commit only with the next record, and so looks like a consumer that hangs. The
+        rebalance tells the two apart, because only a running consumer rejoins and commits.
         """
         stage = self._stage
         steps = stage.of("delivered", "stored", "committed", "commit refused")
@@ -181,7 +183,7 @@ class Settling:
         return [topic for topic in is_late if is_late[topic]]
 
     def _note_letters(self) -> None:
-        """Record which input each topic and table holds that may be for dead letters."""
+        """Record which input records are in each topic and table that may hold dead letters."""
         stage, late = self._stage, self._late_topics()
         if not stage.of("refused", "call failed", "call unanswered"):
             return
@@ -211,7 +213,9 @@ class Settling:
 
 
 def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
-    """Return an event with the record that each letter holds, and how many letters may refer to one."""
+    """Return an event that lists the input record in each dead letter, and counts the letters that may refer
+    to one.
+    """
     records, count = list[tuple[str, str]](), 0
     for letter in letters:
         held = [name for name, original in originals.items() if letter.has_value_of(original)]

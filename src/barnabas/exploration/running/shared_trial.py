@@ -1,8 +1,9 @@
 """Extends `barnabas run` to the brokers that its command starts itself, called guests here.
 
-`barnabas run` names a directory in an environment variable. Each `barnabas test-server` or Python test below
-it reads the fault there, appends its request counts and reports, and holds a shared lock until it is done:
-a test server outlives its caller. The two sides may be of different releases, so each file keeps its format.
+`barnabas run` names a directory in an environment variable. Each `barnabas test-server` or Python test that
+the command starts reads the fault there, and appends its request counts and reports. It holds a shared lock
+until it is done, because a test server outlives its caller. The two sides may be different versions of
+Barnabas, so the file formats must not change.
 """
 
 from __future__ import annotations
@@ -37,13 +38,14 @@ _EXIT_WAIT_S: Final = 5
 
 
 class SharedTrial:
-    """One process's part in one run of the command of `barnabas run`, shared through a directory.
+    """Passes the fault and the results of one run between `barnabas run` and its command, through a
+    directory.
 
     Attributes:
         guests: after `collect`, how many brokers and clusters the command started.
         lost: after `collect`, how many of them never gave their request counts.
-        reports: after `collect`, those of their reports that bear on a failure.
-        is_used: after `finish`, whether that broker got a request.
+        reports: after `collect`, their reports that are relevant to a failure.
+        is_used: after `finish`, whether the finished broker got a request.
         has_old_guest: after `collect`, whether a history may be from 0.7.0 or earlier.
     """
 
@@ -135,7 +137,7 @@ class SharedTrial:
 
     @contextmanager
     def including(self, kafka: KafkaBase) -> Iterator[None]:
-        """Call `add`, and `finish` at the end of the block unless that has been done."""
+        """A context manager that calls `add`, and at its end `finish` unless that was already called."""
         self.add(kafka)
         try:
             yield

@@ -1,4 +1,4 @@
-"""A run that is under way, as the scripts of faults and the settling of its service see it."""
+"""The view of a run in progress that fault scripts and the wait for the service share."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The scripts of the faults that are more than a rule: they signal the service, or add input after the test.
+"""The scripts of the faults that need more than a broker rule, because they signal the service or add input.
 
-A script runs in the test's process. It injects and records, and judges nothing.
+A script runs in the test's process. It injects the fault and records events, but judges nothing.
 """
 
 from __future__ import annotations
@@ -34,13 +34,19 @@ from barnabas.testing.processes import now_s
 from barnabas.testing.seed import Record
 
 _FIRST_CALL_S: Final = 3
-"""A record that has caused no call by then is filtered, or waits for a batch."""
+"""How long to wait for a record's first call.
+
+A record without one by then was filtered out, or waits for a batch.
+"""
 
 _REVOKING_S: Final = 1
 _TRAFFIC_STEP: Final = 10
 _TRAFFIC_STEP_S: Final = 0.2
 _REBALANCE_COPIES_MAX: Final = 600
-"""Twelve seconds of traffic, which outlast any client's default interval between heartbeats."""
+"""The most copies sent while waiting for a rebalance.
+
+They last twelve seconds, longer than any client's default heartbeat interval.
+"""
 
 _REPLICA_START_S_MIN: Final = 5
 _BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -48,11 +54,11 @@ _BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Script:
-    """The steps of one kind of fault. One without a rule notes its own `fault` event.
+    """The steps of one kind of fault. A script that has no broker rule records the `fault` event itself.
 
     Attributes:
-        during: gets the fault's rule before the test, and returns what a thread does during the test. The
-            rules that it enters into the stack end with that thread.
+        during: called with the fault's rule before the test. It returns a function that a thread runs during
+            the test. Rules that it adds to the exit stack are removed when that thread ends.
         after: runs once a declared service has settled after the test's body. It ends with `Waiting.wait`.
     """
 
@@ -75,7 +81,10 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
 def _lasting_refusal(
     stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
 ) -> Callable[[], None] | None:
-    """End the refusal once the service has stopped at it twice. One that retries may yet give a record up."""
+    """End the refusal of output once the service has stopped at it twice.
+
+    A service that keeps retrying stays refused, because it may yet drop the record.
+    """
 
     def has_stopped_twice() -> bool:
         kinds = (event.kind for event in stage.of("refused", "exited", "left"))
@@ -90,7 +99,7 @@ def _lasting_refusal(
 
 
 def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Callable[[], None] | None:
-    """Read the outcome at the end of the hold, and again before further records are delivered."""
+    """Read the outcome when the delay of calls ends, and again before further records are delivered."""
     if not stage.observers.is_recording:
         return None
     mark_rule(rules.enter_context(hold), "is_prolonged")
@@ -117,7 +126,7 @@ def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Cal
 
 
 def _outage(stage: Stage, fault: Fault, outage: Rule, rules: ExitStack) -> Callable[[], None]:
-    """Read the outcome at the end of an outage, which keeps writes back as a hold does."""
+    """Read the outcome at the end of an outage, which blocks writes just as a delay of calls does."""
     mark_rule(rules.enter_context(outage), "is_prolonged")
 
     def run() -> None:
@@ -161,7 +170,10 @@ class _Copies:
         self._start = len(stage.events)
 
     def probe(self) -> bool:
-        """Find out what marked copies do without a fault. Return False if the service stalls at them."""
+        """Send trial copies to learn their effect without a fault.
+
+        Return False if the service stalls at them.
+        """
         if not self._models:
             return True
         self._stage.note(Event(kind="probed"))
@@ -181,7 +193,7 @@ class _Copies:
         return all(self._round() for _ in range(rounds))
 
     def _effects(self) -> dict[object, object]:
-        """Return the content of each table, and the size of each topic, that the test's body led to."""
+        """Return the content of each table and the size of each topic, as the test's body left them."""
         after, stored = self._stage.readings.after, Counter[object]()
         for batch in self._stage.of("stored"):
             stored[batch.topic] += batch.count
@@ -202,14 +214,14 @@ class _Copies:
         return has_settled
 
     def begin(self, detail: str, number: int) -> None:
-        """Note the fault, which has up to `number` copies."""
+        """Record the start of the fault, which will write up to `number` copies."""
         for trace in self._showing():
             self._stage.note(trace)
         self._stage.note(Event(kind="fault", topic=self._topic, detail=f"{self._topic} with {detail}"))
         self._stage.note(Event(kind="backlog", topic=self._topic, count=number))
 
     def add(self, number: int) -> None:
-        """Write marked copies if they have an effect, and else plain ones."""
+        """Write marked copies, or unmarked ones if marked copies have no effect."""
         if self._offsets:
             self._write_marked(number)
         else:
@@ -221,7 +233,7 @@ class _Copies:
             self.add(self.count)
 
     def follow(self) -> None:
-        """Wait for the service, and record where each mark is."""
+        """Wait for the service, and record the topics and tables in which each mark appears."""
         if self._waiting.wait(self._patience_ms) and not self._has_all_marks():
             # It shows whether the service still takes such records, and has not run out of stock.
             self._write_marked(1)
@@ -262,7 +274,10 @@ class _Copies:
         return traces
 
     def _usual_traces(self) -> list[Event]:
-        """Leave out each topic that only the copies reach, which is one for dead letters."""
+        """Return where the marks of the copied records appear.
+
+        Topics that the test's own records never reached are omitted, because they hold dead letters.
+        """
         return [trace for trace in self._traces() if trace.topic in ("", *self._outputs)]
 
     def _showing(self) -> list[Event]:
@@ -359,4 +374,4 @@ SCRIPTS: Final[Mapping[str, Script]] = {
     "restart_waiting": Script(after=_restart_waiting),
     "traffic": Script(after=_traffic),
 }
-"""By the name of the fault's method."""
+"""The script of each fault that has one, by the name of its method."""

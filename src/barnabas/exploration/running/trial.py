@@ -1,4 +1,4 @@
-"""One broker's or cluster's part in one run of a test: its fault, request counts and history."""
+"""Manages the fault, request counts and history of one broker or cluster during one run of a test."""
 
 from __future__ import annotations
 
@@ -24,19 +24,22 @@ if TYPE_CHECKING:
     from barnabas.testing.node import Node
 
 Seen = dict[tuple[str, int | None], dict[str, int]]
-"""(fixture, position in a cluster's brokers) -> API -> the number of requests."""
+"""Request counts by API, for each broker.
+
+A broker is identified by its fixture and its position in the cluster.
+"""
 
 
 class Trial:
     """Counts the requests that one broker or cluster gets from now on, and injects a fault, if any.
 
-    Both continue across restarts.
+    The counts and the fault continue across restarts.
 
     Args:
         history: a file to which the brokers append their history until `finish`.
         has_records: whether that includes the keys and hashes of records.
         waits_for_lag: False if the service is not waited for.
-        reads_outcome: False for a reader of 0.8.0 or earlier, which refuses those events.
+        reads_outcome: False to omit the outcome's events, which a reader of 0.8.0 or earlier rejects.
 
     Attributes:
         left_out: the ids of the brokers that were not running at the start.
@@ -90,12 +93,15 @@ class Trial:
             self._settling.begin()
 
     def settle(self) -> None:
-        """End the test's body, and keep a declared service running until it has no lag. Only once."""
+        """Mark the end of the test's body, and keep a declared service running until it has no lag.
+
+        Later calls do nothing.
+        """
         if self._settling:
             self._settling.run()
 
     def read_early(self) -> None:
-        """Read the outcome during the test's body, if the test may clean up before that ends."""
+        """Read the outcome during the test's body, if the test may delete rows before it ends."""
         if self._settling and self._settling.early_readings:
             self._settling.early_readings.read_when_settled()
 

@@ -18,24 +18,29 @@ if TYPE_CHECKING:
     from barnabas.testing.faults import Rule
 
 _FAULT_MS: Final = 6_000
-"""No planned fault lasts longer after its first hit."""
+"""The longest time that a planned fault lasts after its first hit."""
 
 _PATIENCE_MS: Final = 16_000
 """How long a service with lag may show no progress once the fault is over."""
 
 _NO_FAULT_PATIENCE_MS: Final = 7_000
-"""It outlasts the default auto.commit.interval.ms."""
+"""How long a service with lag may show no progress in a baseline.
+
+It exceeds the default auto.commit.interval.ms.
+"""
 
 LATE_EFFECT_MS: Final = 6_000
-"""How long a missing effect may still come without lag, as from a worker that reads an inbox table."""
+"""How long to wait for a missing effect once there is no lag, as when a worker reads an inbox table."""
 
 SHORT_WAIT_MS: Final = 600
-"""The same where nothing says that an effect is missing."""
+"""How long to wait once there is no lag, if no effect is known to be missing."""
 
 _WAIT_S_MAX: Final = 25
 _POLL_S: Final = 0.05
 _QUIET_MS: Final = 150
-"""A service that commits first has no lag before its last effect."""
+"""How long a service must be idle to count as done. One that commits first has no lag
+before its last effect.
+"""
 
 _ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
 """How long after each of these requests a member may still be waiting for its partitions."""
@@ -43,7 +48,9 @@ _ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
 _READING_MS: Final = 500
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 3_000
-"""A consumer without a group that was sent the same records so often, and so recently, is not past them."""
+"""A consumer without a group counts as stuck for this long after it has repeatedly
+received the same records.
+"""
 
 
 class Waiting:
@@ -51,7 +58,7 @@ class Waiting:
 
     Args:
         lagging: the patterns of the groups whose commits are not waited for.
-        lasting: a rule that would never end, and is lifted after a while.
+        lasting: a rule that would never end by itself, and is removed after a while.
         follows_lag: False if no service outlives the test's body, so only the outcome is waited for.
         on_lag: called once, if there is still lag when a fault is over.
 
@@ -155,8 +162,8 @@ class Waiting:
     def _lagging(self) -> list[str]:
         """Return the groups that have lag, or still wait for their first assignment.
 
-        The lag of one that does not commit is the input that it has yet to be sent. What the service wrote
-        itself is no input, because it may read that only at startup, to restore its state.
+        For a group that does not commit, the lag is the input that it has not yet received. Records that the
+        service wrote itself do not count, because it may read them only at startup, to restore its state.
         """
         if not self._follows_lag:
             return []
@@ -183,7 +190,10 @@ class Waiting:
         return lagging
 
     def _read(self) -> None:
-        """Read the outcome. Where that cannot show progress, any new call counts instead."""
+        """Read the outcome to detect progress.
+
+        If the outcome cannot show progress, any new call counts as progress.
+        """
         previous = self._stage.readings.final
         self._stage.observers.read("after")
         readings = self._stage.readings
@@ -193,7 +203,7 @@ class Waiting:
             self._progress_ms = max(self._progress_ms, self._call_ms)
 
     def wait(self, patience_ms: Callable[[], int]) -> bool:
-        """Return whether the service settled.
+        """Wait for the service to settle, and return whether it did.
 
         Args:
             patience_ms: after a reading, how long a service without lag must have made no progress.

@@ -21,9 +21,9 @@ def _ended(history: History) -> History:
 
 
 def watcher(files: Callable[[], Iterable[tuple[Path, str]]], is_certain: IsCertain) -> Callable[[], bool]:
-    """Return a function to poll, which returns True at most once.
+    """Return a function to poll, which returns True once when the run may be ended.
 
-    Each second in which the histories have not grown, it judges them as if they ended now.
+    After each second in which the histories have not grown, it judges them as if the run had ended.
 
     Args:
         files: returns each history file with its fixture.

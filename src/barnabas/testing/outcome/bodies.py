@@ -13,7 +13,10 @@ _BINARY: Final = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
 
 
 def elements(body: bytes, *, is_form: bool) -> Iterator[object]:
-    """Yield the decoded elements. The content decides, since many clients label any body as a form."""
+    """Yield the decoded elements of a body.
+
+    The format is detected from the content, because many clients label any body as a form.
+    """
     text = body.decode("utf-8-sig", "surrogateescape")
     if _BINARY.search(text):
         yield f"{len(body)} bytes with the hash {hashlib.blake2b(body, digest_size=8).hexdigest()}"
@@ -38,7 +41,10 @@ def _json_elements(text: str) -> Iterator[object] | None:
 
 
 def _unwrapped(value: object) -> Iterator[object]:
-    """Yield a copy of an envelope for each element of its only list, or else the value itself."""
+    """If a value wraps exactly one list, yield a copy of the wrapper for each element.
+
+    Otherwise yield the value itself.
+    """
     if isinstance(value, dict):
         lists = [(name, items) for name, items in value.items() if isinstance(items, list)]
         if len(lists) == 1:

@@ -1,7 +1,7 @@
-"""The HTTP requests through a proxy that got a 2xx response.
+"""Collects the HTTP requests through a proxy that got a 2xx response.
 
-The proxy's threads only frame a copy of the traffic, and `Requests.read` decodes the bodies. Each message
-gets a parser of its own, because h11 would pause at a pipelined request or a declined upgrade.
+The proxy's threads only split a copy of the traffic into messages, and `Requests.read` decodes the bodies.
+Each message gets its own parser, because h11 would pause at a pipelined request or a declined upgrade.
 """
 
 import gzip
@@ -130,7 +130,7 @@ def _decompressed(body: bytes, bytes_max: int) -> bytes:
 
 
 class Exchanges:
-    """Pairs the requests and responses of one connection. No input makes it raise or wait."""
+    """Pairs the requests and responses of one connection. It never raises or blocks, whatever the input."""
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests

@@ -20,18 +20,22 @@ if TYPE_CHECKING:
 
 READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
-"""Other calls wait this long for the reading at the first one. They may be the observer's own."""
+"""How long other calls wait for the reading that the first call triggers.
+
+The wait is limited because those calls may be the observer's own.
+"""
 
 Rows = Counter[tuple[str, str]]
 
 
 @dataclass(eq=False, slots=True)
 class Observer:
-    """One function that reads an outcome.
+    """A function that reads the rows of one store.
 
     Attributes:
-        function: that of a proxy's requests returns None while its traffic is not known to be HTTP.
-        pending: its latest call. One that never returns is not repeated.
+        function: returns the rows. For a proxy's requests, it returns None until the traffic is known to be
+            HTTP.
+        pending: the latest call of `function`. No new call starts while it is still running.
     """
 
     name: str
@@ -57,11 +61,11 @@ class Observer:
 
 
 class Observers:
-    """The observers of one test broker or cluster. Without a journal it calls none. Any thread may use it.
+    """The observers of one test broker or cluster, which are called only during an exploration. Thread-safe.
 
     Attributes:
-        restore: if set, gets an observer's name and rows, and returns them with those that the test deleted.
-        left_out: patterns for the names of tables that are not recorded, in any case.
+        restore: if set, takes an observer's name and rows, and adds back the rows that the test deleted.
+        left_out: case-insensitive patterns for the tables that are not recorded.
     """
 
     def __init__(self) -> None:
@@ -89,7 +93,9 @@ class Observers:
         self.read("before", observer.name)
 
     def before_input(self) -> None:
-        """Read at the test's first write, by when it has usually emptied its database."""
+        """Take the initial reading at the test's first write, by which time it has usually emptied its
+        database.
+        """
         if self._journal and not self._has_input:
             self._has_input = True
             for observer in [] if self._journal.has_delivery() else list(self.all):
@@ -97,7 +103,10 @@ class Observers:
                     self.read("before", observer.name)
 
     def before_call(self, target: str) -> None:
-        """Read before a target gets its first call after a delivery, or without input its very first."""
+        """Take the initial reading before a target's first call after a delivery.
+
+        If the service has no Kafka input, take it before the very first call.
+        """
         if not self._journal or (self._journal.has_input and not self._journal.has_delivery()):
             return
         done = threading.Event()
@@ -111,11 +120,13 @@ class Observers:
         done.set()
 
     def allow_early_readings(self, seconds: float) -> None:
-        """Let readings during the test's body hold up the service and the test for this long in all."""
+        """Set the total time for which readings during the test's body may block the service and the test."""
         self._early_s = seconds
 
     def read_early(self, wait_for_service: Callable[[], object] = lambda: None) -> None:
-        """Read during the test's body, before the caller goes on, unless the time for that is used up."""
+        """Take a reading during the test's body, blocking the caller, unless the time allowed for that is
+        used up.
+        """
         if self._early_s > 0:
             began_s = now_s()
             wait_for_service()
@@ -124,10 +135,10 @@ class Observers:
             self._early_s -= now_s() - began_s
 
     def read(self, moment: Moment, name: str | None = None, *, wait_s: float = -1) -> None:
-        """Read all observers, or one. Of those with one name, the test's latest function counts.
+        """Read all observers, or only one. If several have the same name, the test's latest function is used.
 
         Args:
-            wait_s: read nothing if another reading takes longer than this.
+            wait_s: skip this reading if one in progress takes longer than this to finish.
         """
         ranked = sorted(self.all, key=lambda observer: observer.source == "function")
         chosen = {observer.name: observer for observer in ranked if name in (None, observer.name)}

@@ -11,7 +11,10 @@ from concurrent.futures import Future
 from typing import Final
 
 _READING_S_MAX: Final = 15
-"""Above the limit of `observe`, which reports the timeout. This one only frees the thread."""
+"""How long a thread waits for the library's result.
+
+It is above the limit of `observe`, which is the one that reports the timeout.
+"""
 
 
 class RemoteObserver:

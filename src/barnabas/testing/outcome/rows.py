@@ -25,7 +25,7 @@ from barnabas.testing.outcome.tables import ROWS_MAX
 Scalar = str | int | float | bool | None
 
 NOW: Final = "the current time"
-"""Replaces a timestamp within a day of the run, in whatever time zone."""
+"""The placeholder for any timestamp within a day of the run, in any time zone."""
 
 BYTES_MAX: Final = 8 * 1024 * 1024
 
@@ -35,7 +35,7 @@ _SECRET_PARAMETER: Final = re.compile(rf"((?:{_SECRET_NAME.pattern})=)([^&\s]+)"
 
 
 def _hidden(secret: str) -> str:
-    """Return a hash that shows a change, and is too short to find the secret by."""
+    """Return a hash of a secret that reveals a change, but is too short to recover the secret from."""
     return f"<hidden {zlib.crc32(secret.encode(errors='replace')) & 0xFFFF:04x}>"
 
 
@@ -47,7 +47,10 @@ def text_of(data: bytes) -> str:
 
 
 def _number(value: float | Decimal) -> Scalar:
-    """Round a float, since the last digits of a sum depend on its order. A longer decimal becomes text."""
+    """Round a float, because the last digits of a sum depend on the order of addition.
+
+    A decimal with more digits becomes text.
+    """
     if value == int(value):
         return int(value)
     rounded = f"{value:.14g}"
@@ -57,7 +60,7 @@ def _number(value: float | Decimal) -> Scalar:
 
 
 def _plain(value: Any, now: datetime) -> Any:
-    """Return a value as JSON's types. Text that is a JSON object counts as that object."""
+    """Convert a value to JSON types. Text that contains a JSON object is parsed."""
     if value is None or isinstance(value, int):
         return value
     if isinstance(value, float | Decimal) and math.isfinite(value):

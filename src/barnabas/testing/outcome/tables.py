@@ -1,4 +1,4 @@
-"""What the readers share: the form of their result, their bounds, and the columns that they leave out."""
+"""What the database readers share: the form of their result, their limits, and the columns that they omit."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -16,13 +16,13 @@ MARK_MAX: Final = 10**9 - 1
 ROWS_MAX: Final = 50_000
 TIMEOUT_S: Final = 5
 UNREADABLE: Final = "(unreadable)"
-"""The column of the one row that stands for a table which the user may write, but not read in full."""
+"""The column of a placeholder row, which marks a table that the user may write but not fully read."""
 
 SEQUENCES: Final = "(sequences)"
-"""Stands for a table if a database has sequences that no column owns. JdbcSchema.java writes it too.
+"""The name of a pseudo-table that describes the sequences that no column owns.
 
-A row has the `name`, `next` value and `block` size of one. Or it has a `table` and `column` that is, or
-refers to, the integer `key` of a `key_table`.
+A row has either the `name`, `next` value and `block` size of a sequence, or a `table` and `column` that is,
+or refers to, the integer `key` of a `key_table`. JdbcSchema.java writes the same rows.
 """
 
 _SEQUENCE_COLUMNS: Final = frozenset(("sequence_name", "next_val", "sequence_next_hi_value"))
@@ -33,7 +33,7 @@ class UnreadableError(Exception):
 
 
 def _may_be_mark(value: object) -> bool:
-    """A service may supply the value of a key that could be generated."""
+    """Return whether a key's value may be the mark of a copied record, and so not a generated value."""
     return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
 
 
@@ -49,7 +49,7 @@ class Catalog:
         sources: a table -> how a FROM clause names it.
         generated: the keys that come from a counter. A rollback skips their values, so they are left out.
         references: each column of a foreign key, with the column that it refers to.
-        unreadable: the other tables that the user may write.
+        unreadable: the tables that the user may write but not fully read.
         sequence_queries: they return the name, next value and block size of sequences that no column owns.
     """
 

@@ -1,7 +1,9 @@
-"""The properties of a run. Each is a pure function of a ledger and the one without a fault.
+"""The properties that each run must have.
 
-A service may stop, but must not lose. A false alarm is worse than a miss, so a property is unknown wherever
-both a correct and a faulty service could have left the ledger.
+Each check is a pure function of the run's ledger and the baseline's.
+
+A service may stop, but must not lose data. A false alarm is worse than a missed bug, so a check returns
+`Unknown` whenever both a correct and a faulty service could have left the ledger.
 """
 
 from collections.abc import Callable, Mapping

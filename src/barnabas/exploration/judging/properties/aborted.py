@@ -1,4 +1,4 @@
-"""Aborted input has no effect."""
+"""Checks that the records of aborted transactions have no effect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""No commit precedes its effect. Otherwise a crash between the two loses the effect."""
+"""Checks that no input is committed before its effect is stored.
+
+A crash between the two would lose the effect.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,9 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def _check_outcome(run: Ledger) -> Observation:
-    """A commit is early if it came while calls were held, and the outcome changed afterwards."""
+    """Report an early commit if input was committed while calls were delayed, and the outcome changed
+    afterwards.
+    """
     if not (run.outcome.written or run.outcome.doubt):
         return None
     late, is_held = run.outcome.late_write, any(account.holds for account in run.accounts if account.is_calls)
@@ -96,7 +101,9 @@ def _check_account(run: Ledger, base: Ledger, account: Account, expected: Accoun
 
 
 def early_commit(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Return the first commit that an attempt at one of its effects follows."""
+    """Return a verdict for the first commit that came before the service tried to store
+    one of its effects.
+    """
     for row, commit in account.consumed:
         if not row.due or row.may_be_merged or _is_done(run, row, commit):
             continue
@@ -131,7 +138,9 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
 
 
 def _first_after_all_commits(run: Ledger, account: Account) -> tuple[Event, Event] | None:
-    """Return the first attempt at which all delivered input was committed, and the last of those commits."""
+    """Return the first send or call made when all delivered input was already committed, and the last of
+    those commits.
+    """
     rows = [row for group in account.groups for row in run.rows.get(group, ()) if row.deliveries]
     rows.sort(key=lambda row: row.deliveries[0].number)
     latest = list(accumulate((run.effective_at(row.commit) if row.commit else math.inf for row in rows), max))
@@ -169,7 +178,9 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 
 
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """In a service that is known to commit early, return a commit whose effect never came."""
+    """For a service that is known to commit early, return a verdict for a commit whose effect was never
+    stored.
+    """
     for row, commit in account.consumed:
         if row.lacks_effect and not row.may_be_merged:
             return _about_row(run, account, row, commit, row.failures[-1].event if row.failures else None)

@@ -1,4 +1,8 @@
-"""What the marked copies after a test's body say about loss and repetition."""
+"""Checks for loss and repetition among the marked copies that are written after a test's body.
+
+Each copy of a record has a unique number, its *mark*. A *probe* is a copy sent before the fault, to learn
+where marks appear. A *trace* lists the copies that were found in one topic or table.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,9 @@ ONLY_PROGRESS: Final = "only progress is judged, because the ids of the added re
 
 _LATE_MS: Final = 3_000
 _OVERTAKEN_MIN: Final = 50
-"""A service that is still working may owe a copy that is committed so lately, or overtaken by so few."""
+"""While a service still works, a missing copy counts as lost only if it is this many offsets behind a
+finished one.
+"""
 
 
 def _copies(run: Ledger) -> list[Row]:
@@ -39,7 +45,9 @@ def _copies(run: Ledger) -> list[Row]:
 
 
 def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
-    """Return the trace of each topic and table, with its number of rows for each of the last probes."""
+    """For each topic and table, return its trace and how many rows it has for each probe
+    of the last round.
+    """
     backlog = run.service.backlog
     if not backlog:
         return {}
@@ -49,19 +57,19 @@ def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
 
 
 def _showing(run: Ledger) -> dict[Event, int]:
-    """Return the trace of each topic and table that has all probes, with its most rows for one of them."""
+    """Return the traces that contain every probe, each with the highest number of rows for one probe."""
     return {trace: max(counts) for trace, counts in _probe_counts(run).items() if counts and all(counts)}
 
 
 def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the copies that show nowhere, not even in an inbox, although far later ones are in a trace."""
+    """Return the copies that are in no topic or table, although this trace has much later copies."""
     present = {offset for other in run.outcome.traces for offset in other.offsets}
     last = trace.offsets[-1] - _OVERTAKEN_MIN
     return [row for row in copies if row.record.offset not in present and row.record.offset <= last]
 
 
 def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the copies that a trace lacks, although the service is past them."""
+    """Return the copies that are missing from a trace, although the service has moved past them."""
     if end := run.service.unsettled:
         overtaken = _overtaken(run, trace, copies)
         return [row for row in overtaken if row.commit and row.commit.time_ms < end.time_ms - _LATE_MS]
@@ -70,7 +78,7 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
-    """Return the copies with more rows than a probe. A redelivery may have repeated the probes too."""
+    """Return the copies that have more rows than any probe. A redelivery may have repeated the probes too."""
     counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:
         if (probes.topic, probes.target, probes.table) == (trace.topic, trace.target, trace.table):
@@ -95,7 +103,9 @@ def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
 
 
 def _without_some_probes(run: Ledger) -> Iterator[Difference]:
-    """Yield each topic and table that lacks a probe, although it has another or had all at first."""
+    """Yield a difference for each topic and table that has only some probes, or has lost
+    probes that it had.
+    """
     counts = _probe_counts(run)
     partial = [trace for trace in counts if any(counts[trace]) and not run.roles.is_table(trace.topic)]
     final = {(trace.topic, trace.target, trace.table): trace for trace in counts}
@@ -140,7 +150,10 @@ def _while_working(run: Ledger, showing: list[Event], copies: list[Row]) -> Hold
 
 
 def repetition(run: Ledger, backlog: Event) -> Observation:
-    """Rows must never repeat. Requests and records may, but only after a rebalance or a restart."""
+    """Check that no copy has repeated rows.
+
+    Requests and records may repeat, but only after a rebalance or restart.
+    """
     copies = _copies(run)
     showing = _showing(run)
     joins = [join for join in run.after_hit("joined") if join.group in run.roles.groups]
@@ -206,7 +219,7 @@ def differences(run: Ledger) -> Iterator[Difference]:
 
 
 def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
-    """The service goes on from a position after copies that it was never sent."""
+    """Report a service that continued from an offset after copies that it never received."""
     topic = run.topic(backlog.topic)
     unsent = [row.record for row in copies if not row.deliveries]
     for position in (*topic.seeks, *topic.deliveries) if unsent and run.committers else ():

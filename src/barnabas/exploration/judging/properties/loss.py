@@ -1,4 +1,6 @@
-"""Nothing is lost: each effect happened, or its record was set aside as a dead letter."""
+"""Checks that nothing is lost: each effect happened, or its record went to a dead letter topic or an error
+table.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def blind_spot(run: Ledger) -> str:
-    """Return why a loss would not show in the outcome, if it would not."""
+    """Return the reason why a loss would be invisible in the outcome, if there is one."""
     outcome, service = run.outcome, run.service
     if outcome.doubt:
         return outcome.doubt
@@ -76,7 +78,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | None:
-    """A consumer moves past records that it was never sent, but was sent without the fault."""
+    """Report a consumer that moved past records which it received in the baseline but not in this run."""
     has_restarted = bool(run.service.exits and run.group(group).lag)
     if not (has_restarted or run.is_unread([group])):
         return None
@@ -157,7 +159,7 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdic
 
 
 def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Output was refused and stays missing, although its input is committed and was not read again."""
+    """Report refused output that is still missing, although its input was committed and not read again."""
     if account.count >= expected.count or not (account.consumed and run.is_finished(account.groups)):
         return None
     topics = run.roles.topics_of(account.groups)
@@ -183,7 +185,10 @@ def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict 
 
 
 def _row_without_record(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """A service without input has stored more than it has published, and nothing marks the rest as due."""
+    """Report a service without Kafka input that stored rows but never published their records.
+
+    It does not apply if the rows differ from the baseline's, since they may be marked as still to be sent.
+    """
     trouble = [*account.failures, *run.service.exits, *run.service.lost_responses]
     if account.groups or not trouble or run.outcome.doubt or run.service.unsettled:
         return None
@@ -206,7 +211,7 @@ def _row_without_record(run: Ledger, account: Account, expected: Account) -> Ver
 
 
 def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """A producer without commits neither sends a refused record again nor reports the error."""
+    """Report a producer without commits that neither resends a refused record nor reports the error."""
     row = next((row for row in account.rows if row.lacks_effect), None)
     if not account.failures or account.count >= expected.count or (account.rows and not row):
         return None
@@ -234,7 +239,10 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
 
 
 def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
-    """Fewer records may be an aggregate's, or wait for a restart, so only a failed test makes it a loss."""
+    """Report fewer output records than in the baseline.
+
+    This needs a failed test, because an aggregate may write fewer, or the rest may follow a restart.
+    """
     groups = run.roles.outputs.get(topic, frozenset())
     entry = run.topic(topic)
     if not (entry.stored or entry.refusals) and not all(base.topic(other).is_known for other in run.surplus):
@@ -256,7 +264,10 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
 
 
 def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | None:
-    """An output has another value, as when state is lost. Equal ones show that its values are not random."""
+    """Report output with a value that the baseline lacks, as when state is lost.
+
+    Some other values must be equal, to show that the values are not random.
+    """
     records = run.topic(account.sink).records
     expected = {record.value for record in base.topic(account.sink).records}
     changed = [record for record in records if record.value not in expected]
@@ -275,7 +286,9 @@ def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | No
 
 
 def _is_sent_again(run: Ledger, account: Account) -> bool:
-    """Whether input that came again after the last commit led to an attempt at each missing record."""
+    """Whether the service tried to send each missing record again, after input was redelivered following its
+    last commit.
+    """
     commit = run.last_commit(account.groups)
     again = [sent for topic in run.roles.topics_of(account.groups) for sent in run.topic(topic).redeliveries]
     later = [sent.number for sent in again if commit and sent.number > commit.number]
@@ -289,7 +302,7 @@ def _is_sent_again(run: Ledger, account: Account) -> bool:
 
 
 def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) -> bool:
-    """Whether all the missing output is shown to belong to input that is not committed."""
+    """Whether all missing output provably belongs to input that is not committed."""
     consumed = [row for row, _ in account.consumed]
     if all(row.due is not None for row in consumed):
         return not any(row.lacks_effect for row in consumed)
@@ -298,7 +311,9 @@ def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) ->
 
 
 def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Unknown:
-    """Say whether the ledger accounts for all effects, in case it shows no loss."""
+    """For a run without a proven loss, return `Holds` if all missing output is explained, and otherwise
+    `Unknown`.
+    """
     name, lacking = run.name(account.sink), expected.count - account.count
     if lacking <= 0:
         return Holds()

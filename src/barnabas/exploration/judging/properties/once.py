@@ -1,7 +1,7 @@
-"""Each effect happens once, in this run and after a restart.
+"""Checks that each effect happens once, in this run and after a restart.
 
-At-least-once delivery allows a repeated effect, and a repeated request may be idempotent. So a repetition
-needs a failed test, unless the service uses transactions or nothing made it repeat.
+At-least-once delivery allows a repeated effect, and a repeated request may be idempotent. So a repetition is
+a finding only if the test fails, unless the service uses transactions or had no reason to repeat.
 """
 
 from __future__ import annotations
@@ -83,7 +83,9 @@ def _has_more_input(run: Ledger) -> bool:
 
 
 def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
-    """Records are stored again although their response was only late, and no input was delivered again."""
+    """Report records that were stored twice although their response was only late and no input was
+    redelivered.
+    """
     stored = [batch for batch in run.after_hit("stored") if batch.topic == topic]
     is_late = run.disturbance.nature is Nature.DELAY and topic == run.disturbance.topic
     # A service with input in Kafka repeats output after any crash, so its test decides whether it may.
@@ -142,7 +144,7 @@ def _has_other_values(run: Ledger, account: Account) -> bool:
 
 
 def _redelivered(run: Ledger) -> Verdict | None:
-    """Input came again, and the result differs in a way that no other verdict names."""
+    """Report a result that differs after a redelivery in a way that no other verdict describes."""
     again = run.redelivery
     if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
         return None
@@ -168,10 +170,11 @@ def _redelivered(run: Ledger) -> Verdict | None:
 
 
 def _one_short(run: Ledger, group: str) -> Event | None:
-    """Return a group's last commit if it left with each partition's last record done but not committed.
+    """Return a group's last commit if it committed the offset of each partition's last record instead of the
+    next offset.
 
-    A service that merely stopped before its last commit made the one before it earlier, or made its first
-    commit beyond its first record.
+    A service that merely stopped before its final commit looks different: its last commit came before its
+    last record was done, or its first commit was past its first record.
     """
     own = run.group(group)
     deliveries = [sent for name in {one.topic for one in own.commits} for sent in run.topic(name).deliveries]
@@ -212,7 +215,9 @@ def _last_offset(run: Ledger, base: Ledger, group: str) -> Verdict | None:
 
 
 def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """A group commits after its last effect and leaves, but has never committed one of its partitions."""
+    """Report a group that finished its work, committed and left, but never committed one
+    of its partitions.
+    """
     commit, accounts = run.last_commit([group]), [one for one in run.accounts if group in one.groups]
     if not (commit and run.group(group).has_left and base.is_finished([group])):
         return None

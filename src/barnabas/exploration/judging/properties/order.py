@@ -1,4 +1,4 @@
-"""Order is kept: the output for one key is in one partition, in the order of its input."""
+"""Checks that the output for each key is in one partition, in the order of its input."""
 
 from __future__ import annotations
 
@@ -80,7 +80,10 @@ def _position(record: Record) -> tuple[int, int]:
 
 
 def keyed_output(run: Ledger, topic: str) -> dict[str, list[Record]]:
-    """Return a topic's records by key. One without a key has that of the input in the same position."""
+    """Return a topic's records by key.
+
+    A record without a key gets the key of the input record in the same position.
+    """
     outputs = run.topic(topic).updates
     sources = run.roles.topics_of(run.roles.outputs.get(topic, ()))
     inputs = [record for source in sources for record in run.topic(source).updates]

@@ -1,4 +1,7 @@
-"""The service goes on. It may exit at an error, but must not give up at a rebalance or be stuck."""
+"""Checks that the service makes progress.
+
+It may exit at an error, but must not hang or give up at a rebalance.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,9 @@ from barnabas.testing.events import Event
 _AT_ONCE_MS: Final = 500
 _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
-"""Longer than any client's default wait before it joins again."""
+"""A consumer that is silent for this long has given up. No client waits as long by
+default before it rejoins.
+"""
 
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 15_000
@@ -58,7 +63,9 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a group that is not stalled has committed some of a backlog, or is still in its first batch."""
+    """Whether a group is making progress on a backlog: it has committed part of it, or is still in its first
+    batch.
+    """
     backlog, own = run.service.backlog, run.group(group)
     if not backlog or end.kind == "stalled":
         return False
@@ -78,7 +85,9 @@ def _without_new_partition(run: Ledger, base: Ledger) -> Unknown | None:
 
 
 def _has_work_left(run: Ledger, group: str) -> bool:
-    """Its client may have fetched records that the application never saw."""
+    """Whether a group has unprocessed input, which includes records that its client fetched but the
+    application never saw.
+    """
     topics = run.roles.topics_of([group])
     if not any(sent.topic in topics for sent in run.after_hit("delivered")):
         return run.is_unread([group])
@@ -87,7 +96,10 @@ def _has_work_left(run: Ledger, group: str) -> bool:
 
 
 def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """A consumer gives up at the fault. The end of a test also makes it leave, but at another time."""
+    """Report a consumer that leaves at the fault and never rejoins.
+
+    The time tells this apart from leaving at the end of the test.
+    """
     hit = run.hit
     if (
         not hit
@@ -125,7 +137,9 @@ def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
 
 
 def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """A service that outlives the test's body does not reach a lag of zero, although the fault is over."""
+    """Report a service that keeps running after the test's body but never reaches zero lag, although the
+    fault is over.
+    """
     end = run.group(group).lag
     if not (end and run.hit and base.service.is_awaited) or base.group(group).lag or run.waiting_group:
         return None
@@ -184,7 +198,9 @@ def _activity(run: Ledger, group: str) -> list[Event]:
 
 
 def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
-    """Return the event with which a member left during a backlog, if its work went on without a commit."""
+    """Return the event at which a member left its group during a backlog, if it then kept working without a
+    commit.
+    """
     moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
     moves = [move for move in moves if since.number < move.number < end.number]
     if not (run.service.backlog and moves and moves[0].kind == "left"):
@@ -197,7 +213,10 @@ def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Ev
 
 
 def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a restarted service has had less than three times as long as it first took to join."""
+    """Whether a restarted service may still be starting.
+
+    It gets three times as long as it took to join the first time.
+    """
     starts = [start for start in run.service.starts if start.number < end.number]
     joins = [move for move in run.group(group).moves if move.kind == "joined" and move.number < end.number]
     if not run.service.exits or (joins and joins[-1].number > run.service.exits[-1].number):
@@ -211,7 +230,10 @@ def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
 
 
 def _may_only_wait(run: Ledger, base: Ledger, group: str, end: Event, pending: int) -> bool:
-    """Whether a silent service may be starting, be slow, wait for a transaction, or only owe a commit."""
+    """Whether a silent service may not be stuck.
+
+    It may be starting, be slow, wait for a transaction, or have only a commit left to do.
+    """
     if _may_be_starting(run, group, end):
         return True
     steps = {step.transaction: step for step in run.service.transaction_steps if step.number < end.number}

@@ -16,12 +16,12 @@ NO_EFFECT: Final = "the service wrote no record, row or request that Barnabas ca
 
 
 class Basis(Enum):
-    """What a verdict rests on."""
+    """The kind of evidence for a verdict."""
 
     FAULT = auto()
-    """The ledger shows harm that the fault brought out."""
+    """The ledger shows harm that the fault exposed."""
     HABIT = auto()
-    """The service does this without the fault too."""
+    """The service makes this mistake in the baseline too."""
     FAILED_TEST = auto()
     """A correct service may do this too, so it is a finding only if the test fails."""
 
@@ -35,13 +35,13 @@ class Verdict:
         subject: the sink, observer, topic, group or API. One finding is reported for each cause and subject.
         harm: what it does to the user's data, in one sentence.
         sentence: the evidence; empty if the history says nothing.
-        events: the decisive ones, with their real names.
-        link: the input topics, separated by `|`, and the sink that it takes to be cause and effect.
-        table: of the observer in `subject`, if the harm is there.
+        events: the events that prove the violation, with their real names.
+        link: the input topics, separated by `|`, and the sink whose effects the verdict assumes they cause.
+        table: the affected table, if `subject` is an observer.
         advice: the fix, where the property's own evidence shows what to change.
         merged: the run's other verdicts that it explains, and which are not reported by themselves.
-        record: of the row that shows it, if that is known.
-        histories: of the run, and of the run without a fault.
+        record: the input record that shows the violation, if it is known.
+        histories: the histories of the run and of the baseline.
     """
 
     cause: str
@@ -60,16 +60,19 @@ class Verdict:
 
 
 class How(StrEnum):
-    """The ways in which an outcome differs. Each value begins an acceptance."""
+    """The ways in which an outcome can differ.
+
+    Each value is the first word of an acceptance, such as `repeated`.
+    """
 
     MISSING = auto()
     REPEATED = auto()
     REPLAYED = auto()
-    """Repeated, although the fault did not leave its input unfinished."""
+    """An effect was repeated, although the fault did not leave its input unfinished."""
     EXTRA = auto()
     CHANGED = auto()
     UNCERTAIN = auto()
-    """A violation, if an inferred role is right."""
+    """A violation that depends on an inferred role, which may be wrong."""
 
 
 class Difference(NamedTuple):
@@ -77,8 +80,8 @@ class Difference(NamedTuple):
 
     Attributes:
         subject: the topic, or the observer of `table`.
-        is_lacking: work that is still to come may remove it.
-        roles: each option that would settle it, as ROLE=PATTERN.
+        is_lacking: something is missing, so the difference may vanish if the service does more work.
+        roles: the role options that would remove the doubt, each as ROLE=PATTERN.
     """
 
     how: How
@@ -92,18 +95,18 @@ class Difference(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Holds:
-    """The ledger shows the property. `note` says why, if effects are missing all the same."""
+    """The ledger shows that the property holds. If effects are missing nonetheless, `note` explains why."""
 
     note: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """The ledger shows neither.
+    """The ledger shows neither that the property holds nor that it is violated.
 
     Attributes:
         is_chance: another run of the same fault may show more.
-        applies: False if the service's design gives the property up.
+        applies: False if the service, by its design, does not promise this property.
     """
 
     reason: str
@@ -113,7 +116,10 @@ class Unknown:
 
 @dataclass(frozen=True, slots=True)
 class Violated:
-    """`otherwise` is the result if none of the verdicts counts, because each needs a failed test."""
+    """The property is violated.
+
+    If all verdicts need a failed test and the test passed, the result is `otherwise`.
+    """
 
     verdicts: Sequence[Verdict]
     otherwise: Holds | Unknown
@@ -124,7 +130,7 @@ Observation = Holds | Unknown | Verdict | None
 
 
 def combine(observations: Iterable[Observation]) -> Result:
-    """Return the worst of what was seen at each sink or group. Nothing holds where nothing was seen."""
+    """Return the worst of the results for the sinks or groups. With no results, the property is unknown."""
     seen = [observation for observation in observations if observation]
     verdicts = [observation for observation in seen if isinstance(observation, Verdict)]
     doubts = [observation for observation in seen if isinstance(observation, Unknown)]
@@ -149,7 +155,7 @@ def violation(run: Ledger, cause: str, subject: str, *decisive: Event | None, **
 
 
 def link_of(run: Ledger, account: Account) -> tuple[str, str]:
-    """Return the `link` of a verdict about an account: all that its groups read from outside."""
+    """Return the `Verdict.link` for an account: the input topics of its groups, and its sink."""
     topics = run.roles.topics_of(account.groups)
     return "|".join([topic for topic in topics if topic in run.roles.inputs] or topics), account.sink
 

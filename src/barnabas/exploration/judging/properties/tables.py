@@ -1,8 +1,8 @@
-"""What the differences of an outcome say about loss and about repetition.
+"""Checks the differences in tables and HTTP requests for loss and repetition.
 
-A missing row is a loss, and a second equal row is a duplicate. A number that went past its expected value is
-a duplicate too. A correct service may leave other differences, such as a count of attempts, so those need a
-failed test.
+A missing row is a loss, and a second equal row is a duplicate. So is a number that overshot its expected
+value. A correct service may leave other differences, such as a higher count of attempts, so those are
+findings only if the test fails.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _VALUE_CHARS_MAX: Final = 40
 
 
 class Harm(NamedTuple):
-    """One wrong row, in words."""
+    """A description of one wrong row, for a report."""
 
     norm: Norm
     row: Row
@@ -48,7 +48,7 @@ def _value_text(value: Scalar) -> str:
 
 
 def keys_in(run: Ledger, rows: Iterable[Row]) -> set[str]:
-    """Return the keys of the input that some rows have as a value, or as a part of a path."""
+    """Return the input keys that occur in these rows, as a value or as a part of a path."""
     values = {
         part for row in rows for value in row.values() for part in (str(value), *re.split("[/?]", str(value)))
     }
@@ -65,7 +65,7 @@ def row_text(run: Ledger, norm: Norm, row: Row, but: Sequence[str] = ()) -> str:
 
 
 def input_of(run: Ledger, row: Row) -> ledger_rows.Row | None:
-    """Return the only input record whose key a row has."""
+    """Return the input record whose key occurs in a row, if there is exactly one."""
     keys = keys_in(run, [row])
     found = [entry for entry in run.inputs if entry.record.key in keys]
     return found[0] if len(found) == 1 else None
@@ -84,7 +84,11 @@ def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
 
 
 def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
-    """Beside other effects, a table that has no row of its own for each record may be a log of batches."""
+    """Return whether a wrong row is a finding by itself, or needs a failed test.
+
+    It needs one if the service has other effects and the table lacks a row for each record, because the table
+    may be only a log of batches.
+    """
     is_only_effect = len(run.outcome.written) <= 1 and not run.outputs
     has_row_for_each = min(norm.written_count, len(set(norm.rows))) >= len(run.base.inputs)
     return Basis.FAULT if is_only_effect or has_row_for_each or keys_in(run, [row]) else Basis.FAILED_TEST
@@ -127,7 +131,7 @@ def repetitions(run: Ledger, found: TableDifference) -> Iterator[Harm]:
 
 
 def _worst(tables: Iterable[Iterable[Harm]]) -> list[Harm]:
-    """Return one harm of each table that has any. Those that need no failed test come first."""
+    """Return one wrong row for each table that has any, preferring one that needs no failed test."""
 
     def needs_test(harm: Harm) -> bool:
         return harm.basis is Basis.FAILED_TEST
@@ -159,7 +163,7 @@ def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str) -> Verdict:
 
 
 def _trouble(run: Ledger) -> str:
-    """Return what the service met."""
+    """Describe the failure that the service experienced, such as "a restart", for a report."""
     if run.service.failed_calls:
         return "a call had failed"
     if run.service.exits:
@@ -170,7 +174,7 @@ def _trouble(run: Ledger) -> str:
 
 
 def _is_set_aside(run: Ledger, found: TableDifference) -> bool:
-    """Whether the dead letters account for all that a table lacks."""
+    """Whether every row that a table lacks is explained by a dead letter."""
     keys = max(run.dead_letters.values(), key=len, default=[])
     others = Counter(row.record.key for row in run.inputs) - Counter(keys)
     for row in found.lacking if others else ():

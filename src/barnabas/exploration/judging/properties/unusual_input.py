@@ -1,4 +1,4 @@
-"""Whether a service goes on when its input has something that its test does not send."""
+"""Checks that a service gets through unusual input that its test never sends, such as a tombstone."""
 
 from __future__ import annotations
 
@@ -12,11 +12,15 @@ _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
 _REREADS_MIN: Final = 5
 _LOOPS_MIN: Final = 10
-"""Retry topics pass a record on a few times too."""
+"""How often a record must be written back to count as a loop. Retry topics also pass a
+record on a few times.
+"""
 
 
 def stop(run: Ledger, base: Ledger) -> Verdict | None:
-    """Return the evidence, apart from the test's assertions, that the service does not get through."""
+    """Return evidence that the service is stuck at the unusual input, without relying on the test's
+    assertions.
+    """
     if run.disturbance.topic not in run.roles.readers:
         return None
     return _growth(run, base) or _at_record(run, base) or _unread_partition(run, base)
@@ -51,7 +55,9 @@ def _growth(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def _at_record(run: Ledger, base: Ledger) -> Verdict | None:
-    """A group is sent an inserted record, and then neither commits it nor does the rest of its work."""
+    """Detect a group that received an inserted record, and then neither committed it nor finished its other
+    work.
+    """
     topic = run.disturbance.topic
     entry = run.topic(topic)
     if not entry.inserted or run.has_all_effects:
@@ -116,7 +122,10 @@ def _unread_partition(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
-    """Blame the consumer of unusual input, unless it dealt with that and another consumer saw it."""
+    """Attribute a failed test to the service's consumer of the unusual input.
+
+    It is not blamed if it handled the input and another consumer then received it.
+    """
     topic = run.disturbance.topic
     readers, entry = run.roles.readers.get(topic), run.topic(topic)
     if not readers or (topic not in run.roles.inputs and not entry.inserted):

@@ -12,7 +12,10 @@ from barnabas.testing.proxy import split_address
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
-    """A part that the URL lacks is empty. The names of `options` are in lower case, without - and _."""
+    """The parts of a database URL.
+
+    A missing part is empty, and the names in `options` are in lower case without - and _.
+    """
 
     host: str
     port: int

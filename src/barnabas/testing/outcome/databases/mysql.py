@@ -16,7 +16,9 @@ from barnabas.testing.outcome.tables import Catalog, Query, Tables, UnreadableEr
 from barnabas.testing.processes import sleep
 
 _RETRIABLE: Final = (1205, 1213, 1146, 1054, 1412)
-"""A lock timeout, a deadlock, a dropped table or column, and a table that is newer than the snapshot."""
+"""The error codes that are retried: a lock timeout, a deadlock, a dropped table or column, and a table that
+is newer than the snapshot.
+"""
 
 _DENIED: Final = (1142, 1143)
 
@@ -36,7 +38,7 @@ _REFERENCES: Final = """
 
 
 def read(login: Login, server: socket.socket) -> Tables:
-    """Log in and read. Locked tables are retried until the caller shuts the socket down."""
+    """Log in and return the tables. Locked tables are retried until the caller shuts the socket down."""
     if not login.database:
         raise UnreadableError("the URL names no database")
     tls = login.tls()
@@ -68,7 +70,7 @@ def read(login: Login, server: socket.socket) -> Tables:
 
 
 def _snapshot(query: Query) -> Tables | None:
-    """Return None if a table is locked or was redefined."""
+    """Read all tables in one snapshot, or return None if a table is locked or was redefined."""
     try:
         catalog = _catalog(query)
         query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
@@ -92,7 +94,7 @@ def _is_readable(query: Query, table: str) -> bool:
 
 
 def _catalog(query: Query) -> Catalog | None:
-    """Return None if the server left out a table's columns, as it does during DDL."""
+    """Describe the tables, or return None if the server omitted a table's columns, as it does during DDL."""
     types = {row[0]: row[1] for row in query(_TABLES)}
     columns = query(_COLUMNS)
     widths = Counter(table for table, *_ in columns)

@@ -21,10 +21,13 @@ from barnabas.testing.processes import sleep
 
 _SSL_REQUEST: Final = struct.pack(">ii", 8, 80877103)
 _DECODED_TYPES: Final = (16, 17, 20, 21, 23, 114, 700, 701, 1700, 3802)
-"""Booleans, bytes, numbers and JSON. Others stay text: the driver misreads some intervals and arrays."""
+"""The types that the driver decodes: booleans, bytes, numbers and JSON.
+
+Others stay text, because the driver misreads some intervals and arrays.
+"""
 
 _RETRIABLE: Final = ("55P03", "42P01", "42703", "3F000")
-"""A table is locked, or a table, column or schema was dropped."""
+"""The error codes that are retried: a table is locked, or a table, column or schema was dropped."""
 
 # Without row_security, a new policy that would hide rows causes an error.
 _BEGIN: Final = f"""
@@ -73,7 +76,7 @@ _REFERENCES: Final = """
 
 
 def read(login: Login, server: socket.socket) -> Tables:
-    """Log in and read. Locked tables are retried until the caller shuts the socket down."""
+    """Log in and return the tables. Locked tables are retried until the caller shuts the socket down."""
     tls = login.tls(os.environ.get("PGSSLMODE") or "prefer")
     if tls is None:
         server, tls = _with_tls_if_offered(server, login.host), False
@@ -101,7 +104,9 @@ def read(login: Login, server: socket.socket) -> Tables:
 
 
 def _with_tls_if_offered(server: socket.socket, host: str) -> socket.socket:
-    """For `sslmode=prefer`, the driver would spend most of a reading on loading CAs that it does not use."""
+    """Apply `sslmode=prefer` without the driver's default context, which is slow to load CAs that it never
+    uses.
+    """
     server.sendall(_SSL_REQUEST)
     if server.recv(1) != b"S":
         return server
@@ -111,7 +116,9 @@ def _with_tls_if_offered(server: socket.socket, host: str) -> socket.socket:
 
 
 def _snapshot(query: Query) -> Tables | None:
-    """Return None if a table is locked, or the tables changed before they could be locked."""
+    """Read all tables in one snapshot, or return None if one is locked or they changed before they were
+    locked.
+    """
     try:
         catalog = _catalog(query)
         query(_BEGIN)
@@ -127,7 +134,7 @@ def _snapshot(query: Query) -> Tables | None:
 
 
 def _catalog(query: Query) -> Catalog:
-    """Leave out the tables that the user can neither read nor write, since they have no outcome."""
+    """Describe the tables, except those that the user can neither read nor write."""
     catalog = Catalog(sequence_queries=[_FREE_SEQUENCES])
     for table, column, source, is_readable, is_writable, is_serial, is_integer_key in query(_COLUMNS):
         if is_readable:

@@ -32,7 +32,10 @@ _SCHEME: Final = re.compile(r"(?:[\w-]+:)*(\w+)(?:\+[\w.-]+)?://")
 
 
 def reader_for(url: str) -> Callable[[], Tables] | None:
-    """Return a reader for a URL of PostgreSQL, MySQL or MariaDB, or None. It raises UnreadableError."""
+    """Return a function that reads the tables at a PostgreSQL, MySQL or MariaDB URL, or None for other URLs.
+
+    That function raises UnreadableError if it fails.
+    """
     scheme = _SCHEME.match(url.lower())
     if not scheme or scheme[1] not in _MODULES:
         return None
