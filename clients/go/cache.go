@@ -53,7 +53,7 @@ func caches() []func() (string, error) {
 	return []func() (string, error){userCache, temporaryCache}
 }
 
-// cachedProgram unpacks a bundle into the user's cache, by the steps in docs/internals/bundle-cache.md.
+// cachedProgram unpacks a bundle into the user's cache, by the steps in docs/reference/platforms.md.
 func cachedProgram(name, checksum string, fetch func() (string, error)) (string, error) {
 	var failures []string
 	var fetchErr error

@@ -1,4 +1,4 @@
-// Unpacks a bundle into the user's cache, by the steps in docs/internals/bundle-cache.md. It blocks, so that
+// Unpacks a bundle into the user's cache, by the steps in docs/reference/platforms.md. It blocks, so that
 // concurrent calls start one server, and fake timers cannot stall it.
 "use strict";
 

@@ -66,7 +66,7 @@ cluster cluster-id"""
 
 VARYING = r"(?<=TopicId: )\S+|(?<=Cluster ID: )\S+|(?<=CreateTime:)\d+"
 LEFT_OUT = r"WARNING: .*metric names.*\n|.*--property is deprecated.*\n|\tElr: .*|.*multiple arguments.*\n"
-"""The differences that docs/reference/container.md lists."""
+"""The differences that docs/guides/container.md lists."""
 
 
 @pytest.fixture(scope="module")

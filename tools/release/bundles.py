@@ -52,7 +52,7 @@ def build(target: Target, source: Source, wheel: Path) -> Bundle:
 
 
 def write_contents(tree: Path, programs: set[str]) -> None:
-    """List a folder's files in the format of docs/internals/bundle-cache.md."""
+    """List a folder's files in the format of docs/reference/platforms.md."""
     sizes = {str(path.relative_to(tree)): path.stat().st_size for path in tree.rglob("*") if path.is_file()}
     lines = [f"{'x' if name in programs else '-'} {size} {name}\n" for name, size in sorted(sizes.items())]
     (tree / "CONTENTS").write_text("".join(lines) + "end\n", encoding="utf-8")

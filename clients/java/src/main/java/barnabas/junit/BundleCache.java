@@ -24,7 +24,7 @@ import java.util.Set;
 import java.util.concurrent.locks.LockSupport;
 import java.util.zip.GZIPInputStream;
 
-/** Unpacks a bundle into the user's cache, by the steps in docs/internals/bundle-cache.md. */
+/** Unpacks a bundle into the user's cache, by the steps in docs/reference/platforms.md. */
 final class BundleCache {
   private static final long CLAIM_MS = 20_000;
   private static final long SCAN_MS = 10_000;
