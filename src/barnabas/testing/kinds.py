@@ -80,16 +80,18 @@ class FaultKind:
     """The base class of all faults, with their default behaviour. A subclass's docstring is its help text.
 
     Attributes:
-        errors: the APIs that it matches, each with its error; empty if `api` is an argument.
-        times: the default of the `times` filter.
+        errors: the API keys that the fault matches, each with the error code that it returns. Empty if the
+            caller chooses the API.
+        times: how many requests the fault hits, unless the caller passes `times`.
         responds: whether the client gets a response when the broker handles the request.
-        changes_input: it also applies to the test's helper methods.
-        explored_as: its name among the kinds of exploration, if any.
-        is_retried: clients retry after it, so the application should never notice.
-        only_delays: nothing fails unless the application or the test times out.
-        signal: the signal that a declared service gets when the fault hits.
-        variant_of: the faults whose acceptances also cover it.
-        is_once: exploration injects it into one request, unless it says `times=all`.
+        changes_input: whether the fault changes a topic's input. It then also applies to records that the
+            test writes with a helper method such as `produce`.
+        explored_as: the name under which exploration turns this fault on or off, if it has one.
+        is_retried: whether clients retry after the fault, so that the application should never notice.
+        only_delays: whether nothing fails unless the application or the test times out.
+        signal: the signal that the service's process gets when the fault hits.
+        variant_of: other faults. A user who accepts a result of one of them also accepts it for this fault.
+        is_once: whether exploration injects the fault into only one request, unless given `times=all`.
         file: the file in which test brokers of 0.8.0 and earlier look for the fault. Empty for a new kind.
     """
 

@@ -38,7 +38,7 @@ class ExploreMethods(Protocol):
 
 
 class Plugin(Protocol):
-    """The functions of the plugin's module."""
+    """The functions through which the test kit calls exploration, whose module `load_plugin` imports."""
 
     def join_run(self, kafka: KafkaBase) -> AbstractContextManager[None]: ...
     def explore_methods(self) -> ExploreMethods: ...

@@ -55,9 +55,9 @@ class FaultRule:
     """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`.
 
     Attributes:
-        only: restricts the fault to requests for these topics and groups, separated by `|`, or to those of
-            DECLARED_SERVICE. Other requests are still counted. For a fault in calls, it is a request's
-            digest.
+        only: the topics and groups whose requests the fault may hit, separated by `|`. DECLARED_SERVICE
+            stands for all requests of the service under test. Other requests are still counted. For a fault
+            in calls through a proxy, it is instead the hash of the one request to hit.
     """
 
     action: str

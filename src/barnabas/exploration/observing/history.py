@@ -139,8 +139,10 @@ class History:
         fixture: its pytest fixture, if any.
         recorded: the same events with their real names.
         names: the real name of each topic and group.
-        repeats: for a baseline, further runs without a fault, which show what varies in the outcome.
-        starved: the readings of runs without input, which show what is written regardless of input.
+        repeats: set on a baseline. The histories of further runs without a fault, which show the parts of
+            the outcome that vary from run to run.
+        starved: the outcomes of runs in which the service was given no input. They show what the service
+            writes regardless of its input.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:

@@ -178,7 +178,8 @@ class Fault:
         """Read METHOD[:ARGUMENT]...[,QUALIFIER=VALUE]..., or raise ValueError.
 
         Args:
-            is_pattern: it is an acceptance, which may leave out a topic that the fault needs.
+            is_pattern: whether the text comes from the user's `accept` list. It then only has to match
+                faults, so it may leave out a topic that injecting the fault would need.
         """
         from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
 

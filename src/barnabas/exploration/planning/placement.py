@@ -88,7 +88,8 @@ class Placement:
 def group_filter(group: str) -> str:
     """Return a group's name pattern without its `#N` suffix.
 
-    Groups with the same pattern are told apart by their topic.
+    The suffix numbers the groups that match one pattern, as in `billing-*#2`. A fault tells such groups
+    apart by their topic instead.
     """
     return group.partition("#")[0] if "*" in group else group
 

@@ -36,7 +36,10 @@ _QUALIFIERS: Final = {
 
 
 class Name(NamedTuple):
-    """Identifies a finding, a difference or a gap. Its text is the narrowest acceptance that covers it."""
+    """The name of one result of an exploration: a finding, a difference, or something that was not checked.
+
+    Its text, such as `repeated,topic=invoices`, is what a user adds to `accept` to allow that result.
+    """
 
     label: str
     qualifiers: tuple[tuple[str, str], ...]
@@ -76,7 +79,10 @@ def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
 
 
 def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
-    """Whether a difference may only mean that the marked copies exhausted something, such as a stock."""
+    """Whether a difference may only mean that the fault's extra input records used something up.
+
+    For example, a backlog of copied orders can empty the stock, so that later orders are declined.
+    """
     return issubclass(fault.spec, Backlog) and difference.how not in _REPEATS
 
 

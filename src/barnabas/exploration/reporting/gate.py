@@ -45,9 +45,9 @@ class Item:
 
     @property
     def is_offered(self) -> bool:
-        """Whether the summary offers an acceptance for it.
+        """Whether the summary prints a line that the user can add to `accept` to allow this result.
 
-        A kind that never ran needs a larger budget instead.
+        It prints none for a kind of fault that never ran, which needs a larger budget of runs instead.
         """
         return self.is_acceptable and not self.is_accepted and self.text != OVER_BUDGET
 

@@ -474,7 +474,10 @@ def _own_exits(fault: Fault, outcome: Outcome) -> list[str]:
 
 
 def _explains(verdict: Verdict, difference: Difference) -> bool:
-    """Whether a finding accounts for a difference of its run, so that accepting the finding is enough."""
+    """Whether a difference from the baseline's outcome is a consequence of the bug found in the same run.
+
+    A user who accepts that finding then need not accept the difference as well.
+    """
     place = difference.subject, difference.table
     there = {part.cause for part in parts_of(verdict) if (part.subject, part.table) == place}
     is_repeat = difference.how in (How.REPEATED, How.REPLAYED)

@@ -43,7 +43,7 @@ class Settling:
     """The end of one run on one broker or cluster.
 
     Args:
-        waits_for_lag: False if the service is not waited for.
+        waits_for_lag: whether the end of the run waits until the service has consumed its input.
 
     Attributes:
         has_backlog: the fault's script has added input.

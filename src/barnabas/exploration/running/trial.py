@@ -38,7 +38,7 @@ class Trial:
     Args:
         history: a file to which the brokers append their history until `finish`.
         has_records: whether that includes the keys and hashes of records.
-        waits_for_lag: False if the service is not waited for.
+        waits_for_lag: whether the end of the run waits until the service has consumed its input.
         reads_outcome: False to omit the outcome's events, which a reader of 0.8.0 or earlier rejects.
 
     Attributes:

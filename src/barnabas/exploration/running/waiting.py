@@ -58,9 +58,10 @@ class Waiting:
 
     Args:
         lagging: the patterns of the groups whose commits are not waited for.
-        lasting: a rule that would never end by itself, and is removed after a while.
-        follows_lag: False if no service outlives the test's body, so only the outcome is waited for.
-        on_lag: called once, if there is still lag when a fault is over.
+        lasting: a fault rule that would never end by itself. It is removed during the wait.
+        follows_lag: whether to wait for consumer lag to reach zero. False if the service stops with the
+            test's body, in which case only changes of the outcome are waited for.
+        on_lag: called once, if a consumer still has lag when the fault has ended.
 
     Attributes:
         ending: the events that say how the latest wait ended.
@@ -206,7 +207,7 @@ class Waiting:
         """Wait for the service to settle, and return whether it did.
 
         Args:
-            patience_ms: after a reading, how long a service without lag must have made no progress.
+            patience_ms: returns how long a service without lag must make no progress to count as settled.
         """
         began_s, lagging, checked, read_ms = now_s(), list[str](), (-1, -1), 0
         while True:
