@@ -182,7 +182,7 @@ def test_a_search_that_is_cut_short_says_so_although_it_has_matches(broker, get,
     topic = f"cut-{position}"
     with Wire(broker.port, 60) as wire:
         wire.make_topic(topic)
-        for values in ([b"v1"], [b""] * 2 * SCAN_RECORDS_MAX, [b"v2"]):
+        for values in ([b"v1"], *[[b""] * 1000] * (2 * SCAN_RECORDS_MAX // 1000), [b"v2"]):
             assert wire.produce_values(topic, values) == 0
     path = url("/records", topic=topic, position=position, value="v")
     shown, read = [], 0

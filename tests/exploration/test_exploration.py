@@ -72,7 +72,9 @@ def explore(directory, *arguments):
     summary = done.stdout.partition("= kafka-explore =")[2]
     tests = re.findall(r"(?m)^\S+::(\S+)\n((?:  .*\n)+)", summary)
     broken = {
-        name: re.findall(r"broke, by .*\n(?:.*Fix.*\n)?.*Replay.*\n.*first line: (.*)", lines)
+        name: re.findall(
+            r"broke, by .*\n(?: +(?:Fault|Expected|Fix|Next): .*\n)+.*Replay.*\n.*first line: (.*)", lines
+        )
         for name, lines in tests
     }
     return done, {name: faults for name, faults in broken.items() if faults}

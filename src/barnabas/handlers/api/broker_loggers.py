@@ -94,6 +94,7 @@ MODULES: Final = (
     "barnabas.server.broker",
     "barnabas.server.directory_failures",
     "barnabas.server.dynamic_configs",
+    "barnabas.server.hidden_settings",
     "barnabas.server.log_moves",
     "barnabas.server.new_history",
     "barnabas.server.settings",
