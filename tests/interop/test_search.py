@@ -194,13 +194,14 @@ def test_a_terminal_shows_the_progress_of_a_search_that_finds_nothing(barnabas):
     topic, producer = new_topic(barnabas), Producer({"bootstrap.servers": barnabas.bootstrap})
     terminal, of_command = os.openpty()
     command = [sys.executable, "-m", "barnabas", "consume", topic, "--from-beginning", "--key", "ann", "-n1"]
+    command += ["--idle-exit", "30"]  # so that it ends if this test fails
     with subprocess.Popen(
         [*command, "-o", "json", "-b", barnabas.bootstrap], stdout=subprocess.PIPE, stderr=of_command
     ) as search:
         os.close(of_command)
         os.set_blocking(terminal, False)
         shown = b""
-        while not re.search(rb"\r\x1b\[Kread \d+ records? and matched 0", shown):
+        while not re.search(rb"\r\x1b\[Kread [\d,]+ records? and matched 0", shown):
             assert search.poll() is None, shown
             producer.produce(topic, "a book", "bob")
             producer.flush()

@@ -66,7 +66,7 @@ class Search:
         self.progress = SearchProgress(quiet=quiet)
         self.ends: Mapping[int, int] | None = None
 
-    def skips(self, partition: int, batch: BatchHeader, records: bytes) -> bool:
+    def skips(self, partition: int, batch: BatchHeader, records: bytes | bytearray) -> bool:
         """Return whether a batch has neither a match nor the end of the search, and count it if so."""
         if self.ends is not None and batch.last_offset >= self.ends[partition]:
             return False

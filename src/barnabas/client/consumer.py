@@ -129,7 +129,7 @@ class Consumer:
         fetch_bytes: int = DEFAULT_FETCH_BYTES,
         partition_bytes: int = DEFAULT_PARTITION_BYTES,
         on_lost: Callable[[range], None] = lambda _: None,
-        skips: Callable[[int, BatchHeader, bytes], bool] | None = None,
+        skips: Callable[[int, BatchHeader, bytes | bytearray], bool] | None = None,
     ) -> None:
         self._skips = skips
         self._on_lost = on_lost
@@ -295,7 +295,11 @@ class Consumer:
     ) -> Iterator[ConsumedRecord]:
         if self._skips is not None and batch.base_offset >= self.positions[partition]:
             with suppress(DecodeError):  # decoding the records reports it
-                if self._skips(partition, batch, bytes(records_section(buffer, position, batch))):
+                section = records_section(buffer, position, batch)
+                # A memoryview cannot be searched, but decompressed records need no copy.
+                if self._skips(
+                    partition, batch, bytes(section) if isinstance(section, memoryview) else section
+                ):
                     return
         log_append_time = batch.timestamp_type is TimestampType.LOG_APPEND_TIME
         for record in fetched_records(buffer, f"{self._topic}-{partition}", position, batch):

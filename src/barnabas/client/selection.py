@@ -99,7 +99,7 @@ class RecordFilter:
         decoded = self.decode(record, "value") if "value" in self.decoded_parts else None
         return self.value_contains in (decoded or record.value)
 
-    def may_match_in(self, records: bytes) -> bool:
+    def may_match_in(self, records: bytes | bytearray) -> bool:
         """Return False only if none of a batch's uncompressed records matches. It parses none of them."""
         if "key" not in self.decoded_parts:
             if self.key is not None and not _may_have_field(records, self.key):
@@ -117,7 +117,7 @@ class RecordFilter:
         return True
 
 
-def _may_have_field(records: bytes, field: bytes) -> bool:
+def _may_have_field(records: bytes | bytearray, field: bytes) -> bool:
     """Whether the bytes occur after their length, which rules out most places of a short key such as 7."""
     first = records.find(field)
     if first < 0:
