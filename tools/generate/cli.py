@@ -23,6 +23,8 @@ Each command names those that it takes.
 """
 SHARED_BY_MIN = 10
 """An option that this many commands describe in the same words is described once."""
+REPEATED_MIN = 3
+"""A command refers to an earlier one that describes this many of its options in the same words."""
 WIDTH = 100
 
 HelpRecord = tuple[str, str]
@@ -44,16 +46,45 @@ def contexts(
 def sections(
     command: click.Command, name: str, parent: click.Context | None = None, shared: Sequence[HelpRecord] = ()
 ) -> Iterator[str]:
-    """Yield the help of a command and of all its subcommands, with only the names of `shared` options."""
+    """Yield the help of a command and of all its subcommands.
+
+    The `shared` options, and options that an earlier command has described, are only named.
+    """
+    described: dict[str, list[HelpRecord]] = {}
     for context in contexts(command, name, parent):
+        options = [option for option in context.command.params if isinstance(option, click.Option)]
+        records = {option: option.get_help_record(context) for option in options}
+        common = [option for option, record in records.items() if record in shared]
+        own = {option: record for option, record in records.items() if record and option not in common}
+        earlier, repeated = _most_repeated(own, described)
+        described[context.command_path] = [own[option] for option in own if option not in repeated]
         shown = copy(context.command)
-        common = [option for option in shown.params if option.get_help_record(context) in shared]
-        shown.params = [option for option in shown.params if option not in common]
+        shown.params = [option for option in shown.params if option not in common + repeated]
+        text = shown.get_help(context)
+        if context.parent:  # each subcommand's section follows
+            text = text.partition("\n\nCommands:\n")[0]
         heading = "###" if context.parent and context.parent.parent else "##"
-        yield f"{heading} {context.command_path}\n\n```text\n{shown.get_help(context)}\n```\n"
+        yield f"{heading} {context.command_path}\n\n```text\n{text}\n```\n"
+        if repeated:
+            yield f"As for [`{earlier}`](#{earlier.replace(' ', '-')}): {_names(repeated)}\n"
         if common:
-            names = ", ".join(f"`{max(option.opts, key=len)}`" for option in common)
-            yield f"[Shared options](#shared-options): {names}\n"
+            yield f"[Shared options](#shared-options): {_names(common)}\n"
+
+
+def _most_repeated(
+    options: dict[click.Option, HelpRecord], described: dict[str, list[HelpRecord]]
+) -> tuple[str, list[click.Option]]:
+    """Return the earlier command that describes the most of these options, and those options."""
+    found: tuple[str, list[click.Option]] = "", []
+    for command, records in described.items():
+        same = [option for option, record in options.items() if record in records]
+        if len(same) >= REPEATED_MIN and len(same) > len(found[1]):
+            found = command, same
+    return found
+
+
+def _names(options: Sequence[click.Option]) -> str:
+    return ", ".join(f"`{max(option.opts, key=len)}`" for option in options)
 
 
 def render() -> str:

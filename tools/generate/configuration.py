@@ -38,6 +38,8 @@ def _section(title: str, table: ConfigTable) -> Iterator[str]:
         yield "| Key | Type | Default | Description |\n|---|---|---|---|"
         yield from (_row(table, definition) for definition in applied)
         yield ""
+    if not by_status:
+        return
     yield "| Status | Reason | Keys |\n|---|---|---|"
     for status in sorted(by_status, reverse=True):
         names = ", ".join(f"`{definition.name}`" for definition in by_status[status])
@@ -57,7 +59,10 @@ def _row(table: ConfigTable, key: ConfigDefinition) -> str:
         "Per listener.": "listener" in key.flags,
         "Barnabas only.": "own" in key.flags and key.name not in AUTHORIZER_KEYS,
     }
-    text = " ".join([documentation(table, key.name) or "", *(note for note in notes if notes[note])])
+    description = documentation(table, key.name) or ""
+    if not key.description:  # the default of a topic or group config, which has its own row
+        description = description.partition(": ")[0] + "."
+    text = " ".join([description, *(note for note in notes if notes[note])])
     return f"| `{key.name}` | {kind} | {f'`{default}`' if default else ''} | {text} |"
 
 
