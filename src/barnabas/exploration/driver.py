@@ -1,4 +1,4 @@
-"""The steps of an exploration and of a replay, which all front ends share.
+"""The steps to explore a test or replay one fault, shared by pytest, `barnabas run` and the test libraries.
 
 A front end, such as pytest, has run the test once without a fault. It supplies a way to rerun the test, and
 shows the result.

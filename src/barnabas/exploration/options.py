@@ -1,4 +1,4 @@
-"""The options of an exploration, from a front end and from the project's configuration file."""
+"""The options of an exploration, from the command line or test library and from the configuration file."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ from barnabas.testing import arguments
 
 
 class Spelling(NamedTuple):
-    """How a front end spells options in messages: a template with `{}` for the name, and the prefixes of a
-    role and an acceptance.
+    """How pytest, `barnabas run` or JUnit spells exploration's options, for use in messages.
+
+    `option` is a template with `{}` for the name. The other two are the prefixes of the role and accept
+    options.
     """
 
     option: str
@@ -53,8 +55,8 @@ class Options:
     Attributes:
         budget: the most planned runs of one test.
         timeout_s: a rerun may take this long plus twice the time of the first run.
-        accepted: known findings, differences and gaps, which do not fail a test.
-        is_strict: a difference or gap that is not accepted fails the test.
+        accepted: the bugs, differences in output and unchecked cases that the user allows.
+        is_strict: a difference or an unchecked case that is not accepted fails the test.
         is_verbose: each run is shown.
         file: the configuration file that was read.
         unread_files: configuration files below the working directory that were not read, because the front
@@ -124,7 +126,7 @@ def _table_of(path: Path) -> dict[str, Any] | None:
 
 
 def _project_options(start: Path) -> dict[str, Any]:
-    """Return the options of the nearest file that has any, from a folder up to the root of its repository."""
+    """Return the options of the nearest configuration file, from `start` up to the repository's root."""
     for folder in (start, *start.parents):
         for path in (folder / name for name in _FILES):
             try:
@@ -169,7 +171,10 @@ def _files_below(start: Path) -> Iterator[Path]:
 
 
 def options_of_command(spelling: Spelling, words: Sequence[str], **given: Any) -> Options:
-    """Call `parse_options` for a command, whose arguments are the only hint at the folder of its tests."""
+    """Parse the options for exploring a command.
+
+    If the command's arguments point into a subfolder that has a barnabas.toml, that file is used.
+    """
     below = list(_files_below(Path.cwd()))
     paths = [Path(os.path.abspath(word)) for word in words]
     named = [file.parent for file in below if any(path.is_relative_to(file.parent) for path in paths)]
@@ -179,7 +184,7 @@ def options_of_command(spelling: Spelling, words: Sequence[str], **given: Any) -
 
 
 def parse_options(spelling: Spelling, folder: Path | None = None, **given: Any) -> Options:
-    """Check options by their names in the configuration file, or raise ValueError.
+    """Validate exploration's options and merge them with the configuration file's, or raise ValueError.
 
     A given list adds to that of the file. Any other value replaces the file's, unless it is None.
 

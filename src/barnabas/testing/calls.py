@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _KEPT_MAX: Final = 10_000
 _LOGIN_CALLS_MAX: Final = 6
 _KILL_WAIT_S: Final = 1
-"""How long a call waits for its service to be killed, so that the service never sees the connection close."""
+"""How long a call is kept open while the service is killed, so that it never sees the connection close."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -40,7 +40,8 @@ class Call:
 
     Attributes:
         connection: the id of the first call on its connection.
-        number: its position among the work calls to its target; 0 for a background call.
+        number: its position among the calls that the service made to this server for its input; 0 for a
+            background call, such as a health check.
         is_new: its request was not seen before the first delivery.
         opening: identifies one of a connection's first calls by the hash of the first request and the sizes
             of the later ones. All logins then look alike, although each has a random nonce.
@@ -68,7 +69,7 @@ class Call:
 
 @dataclass(slots=True)
 class _Installed:
-    """An installed rule for calls, with the state that `faults.Rule` shares and the time at which it ends."""
+    """An installed fault rule for database or HTTP calls. `state` is shared with the test's `faults.Rule`."""
 
     kind: CallFault
     state: dict[str, Any]
@@ -101,7 +102,8 @@ class Calls:
 
     Attributes:
         journal: where the calls are recorded during an exploration.
-        is_recording: False once the service has settled, so its calls at shutdown get no fault.
+        is_recording: False once the service has finished its work, so that its calls at shutdown are not
+            recorded.
     """
 
     def __init__(self) -> None:
@@ -116,7 +118,7 @@ class Calls:
         self.observers = Observers()
 
     def record(self, journal: Journal | None) -> None:
-        """Write events to a journal from now on, and close the previous one."""
+        """Record the calls in `journal` from now on, or stop for None. Close the previous journal."""
         with self._changed:
             if self.journal:
                 self.journal.close()
@@ -159,13 +161,13 @@ class Calls:
     def begin(
         self, target: str, request: bytes, *, previous: Call | None = None, is_write: bool = False
     ) -> Call:
-        """Register a call, and block while a fault delays it.
+        """Register the start of a call to a database or another server, and block while a fault delays it.
 
         The caller must then call `end`, unless the call's outcome is `fail`.
 
         Args:
             previous: the preceding call on the same connection.
-            is_write: count it as a work call even if the same request was seen before.
+            is_write: count the call as work on a record, even if the same request was seen in the background.
         """
         if self.is_recording:
             self.observers.before_call(target)

@@ -123,7 +123,10 @@ class _Started:
         return RemoteObserver(name) if self.kafka.is_explored else None
 
     def start_observer(self, observer: RemoteObserver) -> None:
-        """Start reading the outcome through `observer`, and close any earlier observer of the same name."""
+        """Start reading the service's stored data through a callback in a test library.
+
+        Any earlier observer of the same name is closed.
+        """
         self.kafka.observe(observer.name, observer.read)
         for handle, other in list(self.observers.items()):
             if other.name == observer.name and other is not observer:

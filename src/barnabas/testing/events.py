@@ -17,12 +17,14 @@ Kind = Literal[
 ]  # fmt: skip
 
 Moment = Literal["", "before", "working", "held", "released", "after"]
-"""When a service's stores are read: before the input, during the test, at the end of a delay that a fault
-caused, soon after that, or at the end of the run.
+"""When a snapshot of the service's tables is taken.
+
+In order: before the input, during the test, at the end of an injected delay, soon after that delay, and at
+the end of the run.
 """
 
 Source = Literal["", "tables", "requests", "function"]
-"""Where the rows of an outcome come from: a proxied database, proxied HTTP requests, or a test's function."""
+"""Where observed rows come from: a proxied database, proxied HTTP requests, or the test's own function."""
 
 POLLING: Final = (
     "Fetch",
@@ -58,12 +60,12 @@ _RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
     "software": {"library": "detail"},
     "transaction": {"ending": "detail"},
 }
-"""For each kind of event, the fields that have a different name in the history file and the released API."""
+"""For each kind of event, maps a field to the name that it has in the history file and the released API."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """One event in a history, stored as one line.
+    """One event of a test run, such as a delivery or a commit. It is one line of a history file.
 
     Fields listed in `_RELEASED_NAMES` are also available under those names, for compatibility only.
 
@@ -79,14 +81,16 @@ class Event:
             hash.
         producer: the guarantees of the producer that sent a batch.
         target: the name of a proxy, a data source or an observer.
-        is_service: the request came through the listener of a declared service.
+        is_service: the request came through the listener reserved for the service under test.
         number: the event's position in a `History`.
         broker: the broker's position in its cluster.
-        sequence: a request's number among those of its API, or a work call's among those to its target.
+        sequence: a request's number among those of its API. For a database or HTTP call, its number among the
+            calls to that server, or 0 for a background call.
         digest, size_bytes: the hash and size of a call's request.
         ending: how a transaction ended.
         added, removed: the (table, row) pairs that changed since the previous reading of a store.
-        offsets: the offsets of the marked copies that were found in a topic or table, one entry for each row.
+        offsets: the offsets of the added input records whose ids were found in a topic or table, one entry
+            for each row.
     """
 
     kind: Kind

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class InputMatch(TypedDict, total=False):
-    """The filters of `Match` that remain for a fault which takes its topic as an argument."""
+    """The request filters for a fault that takes its topic as an argument, such as `add_poison`."""
 
     client_id: str
     after: int
@@ -48,7 +48,7 @@ class Match(InputMatch, total=False):
 
 
 class CallMatch(TypedDict, total=False):
-    """Which calls a rule applies to. `target` is the name of a proxy; see `Match` for the others."""
+    """Which database or HTTP calls a fault hits. `target` is a proxy's name; see `Match` for the others."""
 
     target: str
     after: int

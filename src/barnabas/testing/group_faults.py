@@ -1,4 +1,4 @@
-"""The faults that last for several requests of a group: a replaced member, and withheld records."""
+"""Consumer group faults that span several requests: taking a member's partitions, and withholding records."""
 
 from __future__ import annotations
 
@@ -35,13 +35,12 @@ _WORKING_MS: Final = 1_000
 """How long a consumer may work on its records without committing before its partitions are taken."""
 
 _KILLED_WORKING_MS: Final = 6_000
-"""As `_WORKING_MS`, for a consumer that will be killed. It is longer than the interval of
-automatic commits.
-"""
+"""As `_WORKING_MS`, for a consumer that will be killed. It exceeds the default auto.commit.interval.ms."""
 
 _UNSEEN_WORKING_MS: Final = 7_000
-"""How long a coordinator that cannot see deliveries waits for an automatic commit, which
-proves a delivery.
+"""How long a fault waits for a consumer's automatic commit, on a coordinator that does not serve its fetches.
+
+Only that commit shows the coordinator that records were delivered.
 """
 
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -53,10 +52,10 @@ def is_joining_or_leaving(key: int, request: Any) -> bool:
 
 
 class Replacements:
-    """The members whose partitions were taken. Their commits and heartbeats fail until they join again.
+    """The group members whose partitions a fault took. Their commits and heartbeats fail until they rejoin.
 
-    After a refused commit, franz-go joins again but keeps its position. A member that must rewind therefore
-    stays replaced until it also looks up its offsets, or until one of its heartbeats has failed.
+    After a refused commit, franz-go rejoins but keeps its position. So a member that must re-read its records
+    stays in this set until it also fetches its committed offsets, or until one of its heartbeats has failed.
     """
 
     def __init__(self) -> None:
@@ -74,8 +73,9 @@ class Replacements:
         keep(self._members, member, rule, _MEMBERS_MAX)
 
     def rule_for(self, key: int, request: Any) -> FaultRule | None:
-        """Update the replaced members from a request, and return the rule that replaced
-        its sender, if any.
+        """Return the fault rule that took the partitions of a request's sender, if there is one.
+
+        A request that completes a member's rejoin ends the fault for that member.
         """
         if key == ApiKey.OFFSET_FETCH:
             for member, has_joined in list(self._to_rewind.items()):
@@ -95,8 +95,9 @@ class Replacements:
         return self._members.get(member)
 
     def take_predecessors(self, key: int, request: Any) -> list[str]:
-        """Remove and return the replaced members that a JoinGroup without a member id
-        would have to wait for.
+        """At a new member's JoinGroup, forget and return the members whose partitions a fault took.
+
+        The caller evicts them, because the join would otherwise wait for their session timeout.
         """
         if key != ApiKey.JOIN_GROUP or request.member_id or request.group_instance_id:
             return []
@@ -114,7 +115,7 @@ class Replacements:
 
 
 class ServiceMembers:
-    """The group members of declared services, each with its latest connection."""
+    """The group members that belong to the service under test, each with its latest connection."""
 
     def __init__(self) -> None:
         self._connections: dict[tuple[str, str], ClientConnection] = {}
@@ -192,7 +193,7 @@ class BatchCut(Withholding):
         return self._cut_ms is not None
 
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
-        """Return whether a request is a fetch to withhold records from, or the heartbeat to rebalance at."""
+        """Whether the fault acts on a request: a Fetch to cut short, or the heartbeat to rebalance at."""
         if self.is_over or key == ApiKey.FETCH:
             return not self.is_over
         if key == ApiKey.OFFSET_FETCH:  # the only request in which every kind of group names its topics
@@ -220,11 +221,11 @@ class BatchCut(Withholding):
 
 
 class Replay(BatchCut):
-    """A `BatchCut` that interrupts the consumer at its first commit after a delivery, or else at a later
-    heartbeat.
+    """Delivers some records and interrupts the consumer before its commit, so that it reads them again.
 
-    It ends when a member has rejoined and fetches its committed offsets. A broker that is not the coordinator
-    ends it when a consumer fetches the first records again.
+    The interruption comes at the first commit after a delivery, or else at a later heartbeat. Further records
+    are withheld until a member has rejoined and fetches its committed offsets. A broker that is not the
+    coordinator stops withholding when a consumer fetches the first records again.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -284,8 +285,9 @@ class Replay(BatchCut):
         )
 
     def interrupts_output(self) -> bool:
-        """Return whether the service's current Produce request is its first after a delivery, and if so count
-        a hit.
+        """Whether to interrupt the service at this Produce request, and if so count a hit.
+
+        The service is interrupted at its first Produce request after it received records.
         """
         if self.is_over or self._rebalanced is not None or not self._has_delivered:
             return False

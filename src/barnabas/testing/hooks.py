@@ -37,7 +37,7 @@ def _join_enclosing_run(kafka: KafkaBase) -> AbstractContextManager[object]:
 
 
 class Hooks:
-    """The `hooks` of one broker or cluster.
+    """The access that exploration has to one test broker or cluster, beyond the public API for tests.
 
     Attributes:
         trials: context managers that are entered after the brokers start and before the seed is written, so
@@ -77,7 +77,7 @@ class Hooks:
             journal.write(event)
 
     def running_services(self) -> list[Service]:
-        """Return the declared services that the test has not stopped."""
+        """Return the services that the test started with `service` and has not stopped."""
         return [service for service in self.services if not service._is_stopped.is_set()]
 
     def signal_services(self, *, is_kill: bool) -> None:
@@ -132,7 +132,7 @@ def end_count(node: Node) -> None:
 
 
 def record_history(node: Node, recorder: Mapping[str, object] | None) -> None:
-    """Make a broker record a history, also across restarts.
+    """Make a broker record its clients' activity to a history file, also across restarts.
 
     Pass the arguments of a `Recorder`, or None to stop recording.
     """

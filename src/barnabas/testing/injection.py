@@ -104,7 +104,7 @@ class FaultBroker(Broker):
         requests: Mapping[str, int],
         history: Mapping[str, Any] | None = None,
     ) -> None:
-        """Before startup, take over an exploration's rules, counts and history from an earlier process."""
+        """Before startup, restore the fault rules, request counts and recording of the previous process."""
         self._dispatcher.resume_trial(rules, requests)
         self._dispatcher.record(history)
 
@@ -215,7 +215,7 @@ class Incoming:
 
 
 class FaultDispatcher(Dispatcher):
-    """A dispatcher that passes each request to the first fault rule that fires.
+    """A request dispatcher that applies the first matching fault rule to each request.
 
     Its methods are the actions from which faults are built. Requests on the internal listener get only the
     faults that change a topic's input.
@@ -250,7 +250,7 @@ class FaultDispatcher(Dispatcher):
         self._service_members = previous._service_members
 
     def record(self, history: Mapping[str, Any] | None) -> None:
-        """Start recording a history, given the arguments of a `Recorder`, or stop if given None."""
+        """Start recording client activity to a file, given a `Recorder`'s arguments. None stops it."""
         if self._recorder:
             self._recorder.close()
             self._recorder = None
@@ -395,7 +395,7 @@ class FaultDispatcher(Dispatcher):
             rule.kind.inject(self, incoming)
 
     def serve(self, incoming: Incoming, rule: FaultRule | None) -> None:
-        """Pass a request to the ordinary path, and its response to the rule."""
+        """Handle a request normally, and let `rule`, if given, change, delay or drop the response."""
         request = incoming.request
         if request is None and incoming.key == ApiKey.METADATA and len(incoming.frame) <= INSPECTED_BYTES_MAX:
             request = self._decoded(incoming.header, incoming.frame)
@@ -411,8 +411,9 @@ class FaultDispatcher(Dispatcher):
         incoming.connection.close(DROPPED)
 
     def hold(self, incoming: Incoming, rule: FaultRule, end_ms: int) -> None:
-        """Delay a Produce request until the hold or its rule ends. It is dropped if its
-        producer disconnects.
+        """Delay a Produce request until `end_ms`, or until its fault rule is removed.
+
+        The request is dropped if its producer disconnects first.
         """
         self._note_batches("held", incoming.connection, incoming.header, incoming.request)
         if incoming.request.acks == 0:  # its producer has moved on, and may disconnect
@@ -441,7 +442,10 @@ class FaultDispatcher(Dispatcher):
         return any(one is rule for one in self._rules.values())
 
     def postpone(self, incoming: Incoming, rule: FaultRule, end_ms: int, handle: Callable[[], None]) -> None:
-        """Handle a request at `end_ms` or when its rule ends, unless its client has disconnected."""
+        """Call `handle` at `end_ms`, or sooner if the fault rule is removed.
+
+        The request is dropped if its client disconnects first.
+        """
         connection, wait_ms = incoming.connection, end_ms - incoming.now_ms
         if wait_ms > 0 and connection.is_open and self._is_installed(rule):
             self.reactor.call_later(
@@ -474,7 +478,7 @@ class FaultDispatcher(Dispatcher):
                 rule.note_write(topic_of(topic, self.services.image))
 
     def _decoded(self, header: frames.RequestHeader, frame: memoryview) -> Any:
-        """Return a request, or None if the ordinary path has to refuse it."""
+        """Decode a request. Return None if that fails, and leave the error to the normal request path."""
         decode = self._served_version(header.api_key, header.api_version).decode
         try:
             return decode and decode(frame, header.body_offset, REFUSED_ENTRIES_MAX)[0]
@@ -495,8 +499,9 @@ class FaultDispatcher(Dispatcher):
         return frame if header.api_key == ApiKey.METADATA else _encoded(header, request)
 
     def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
-        """Record the input that the test's helper methods write, apply input faults, and return the new
-        frame.
+        """Handle a request from a test helper such as `produce`, and return the frame to serve.
+
+        Its records are noted in the history, and faults that add unusual input are applied to them.
         """
         rules = [rule for rule in self._rules.values() if rule.kind.changes_input]
         if not (self._rules or self._recorder):
@@ -521,7 +526,7 @@ class FaultDispatcher(Dispatcher):
             connection.close(str(error))
 
     def _match(self, incoming: Incoming) -> FaultRule | None:
-        """Count a request, decode it if that is needed, and return the rule that fires."""
+        """Count and record a request, and return the first fault rule that applies to it, if any."""
         connection, header, frame = incoming.connection, incoming.header, incoming.frame
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
@@ -557,9 +562,7 @@ class FaultDispatcher(Dispatcher):
         return rule
 
     def fail(self, incoming: Incoming, rule: FaultRule, code: ErrorCode, is_whole: bool = False) -> None:
-        """Respond with an error for the topics that the rule matches, or with `is_whole` for the whole
-        request.
-        """
+        """Respond with an error for the topics that the rule matches, or for all topics if `is_whole`."""
         connection, header, request = incoming.connection, incoming.header, incoming.request
         key, version = header[:2]
         services, served = self.services, self._served_version(key, version)

@@ -149,9 +149,9 @@ def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Coll
 def why_stuck(
     nodes: Sequence[Node], connect: Callable[[], Cluster], group: str, topics: Collection[str]
 ) -> list[str]:
-    """Return lines that explain a group's problems, even ones that have just begun.
+    """Return a diagnosis of why a group is stuck or behind, even if that has only just begun.
 
-    None are returned during an outage.
+    The list is empty if the brokers cannot be reached.
     """
     try:
         with connect() as client:
@@ -184,9 +184,9 @@ def _finding_lines(
 
 
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
-    """Sort names for the report: those that only this test used, those that earlier tests used too, and the
-    rest.
+    """Sort topic or group names for a failure report, with the most relevant first.
 
+    Names that only this test used come first, then those that earlier tests used too, and then the rest.
     Within each class, the most recently used comes first.
     """
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
@@ -323,7 +323,8 @@ def _rule_lines(node: Node) -> Iterator[str]:
 
 
 def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Used | None = None) -> str:
-    """Return a failed test's report: topics, groups, recent errors, faults, last fetches and leniencies.
+    """Return a failed test's report: topics, groups, recent errors, faults, last fetches, and the cases in
+    which the broker was more lenient than Apache Kafka.
 
     A section that cannot be read is marked unavailable.
     """

@@ -1,4 +1,4 @@
-"""Lets the test process follow a history, and append a service's calls and exits to it."""
+"""Lets the test process read the brokers' event file as it grows, and add the service's calls and exits."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from barnabas.testing.recording import Recorder
 
 
 class Tail:
-    """Follows a history that is being written."""
+    """Reads new events from a history file while the brokers append to it, like `tail -f`."""
 
     def __init__(self, path: Path) -> None:
         self._path, self._position = path, 0
@@ -28,7 +28,7 @@ class Tail:
 
 
 class Journal:
-    """Appends events to a history from any thread, within the size limits of a `Recorder`.
+    """Appends events to a run's history file from any thread, within the size limits of a `Recorder`.
 
     Attributes:
         is_used: whether any event has been written.

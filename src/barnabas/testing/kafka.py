@@ -612,9 +612,7 @@ class KafkaBase:
         self._read_early()
 
     def _read_early(self) -> None:
-        """Let an exploration read the service's stores now, because a test may empty them once its wait is
-        over.
-        """
+        """Let exploration snapshot the service's tables now, as a test may empty them after its wait."""
         if self.hooks.recording:
             self.hooks.recording.read_early()
 
@@ -699,7 +697,9 @@ class KafkaBase:
         return proxy.address
 
     def observe(self, name: str, function: Callable[[], object] | str | os.PathLike[str]) -> None:
-        """Tell an exploration how to read what the service leaves behind. Call it before the input is sent.
+        """Tell exploration how to read the data that the service stores, so that runs can be compared.
+
+        Call it before the input is sent.
 
         Args:
             name: shown in reports. If it is a proxy's name, `function` is called instead of reading that
@@ -761,8 +761,9 @@ class KafkaBase:
         return self.hooks.recording is not None
 
     def declare_service(self, groups: Sequence[str]) -> None:
-        """Tell an exploration that these groups belong to a service in this process, which keeps running
-        after the test's body.
+        """Tell exploration that these consumer groups belong to the service under test.
+
+        The service runs in this process, and keeps running after the test's body.
         """
         names = [arguments.text("each of groups", group) for group in arguments.items("groups", groups)]
         for group in names or [""]:
@@ -771,22 +772,23 @@ class KafkaBase:
     def settle(self) -> None:
         """Mark the end of the test's body.
 
-        During an exploration, wait for a declared service to catch up, and then read its stores.
+        During an exploration, wait for the service under test to catch up, and then read its tables.
         """
         if self.hooks.recording:
             self.hooks.recording.settle()
 
     def begin_call(self, target: str, request: str) -> dict[str, object]:
-        """Report the start of a call that does not go through a proxy.
+        """Report the start of a database or HTTP call that does not go through a proxy.
 
-        Return its `call` number, and the `action` that the caller must take to inject a fault.
+        Return the `call` number, and the `action` that the caller must take: `pass`, `fail` or
+        `drop_response`.
         """
         data = arguments.text("request", request).encode(errors="replace")
         call = self.hooks.calls.begin(arguments.text("target", target), data, is_write=True)
         return {"call": call.id, "action": call.outcome}
 
     def is_down(self, target: str) -> bool:
-        """Return whether a fault is simulating an outage of a target, so that connections to it must fail."""
+        """Whether a fault simulates an outage of the server `target`, so that connections must fail."""
         return self.hooks.calls.is_down(arguments.text("target", target))
 
     def end_call(self, call: int, has_succeeded: bool = True) -> None:
@@ -910,9 +912,7 @@ class KafkaCluster(KafkaBase):
         return "\n".join(f"--- {name} ---\n{text}" for name, text in logs)
 
     def _wait_for_metadata(self, *changed: Node) -> None:
-        """Fence those of `nodes` that are stopped, and wait until every running broker sees each node's
-        state.
-        """
+        """Fence the stopped brokers in `changed`, and wait until all running brokers see the change."""
         assert self._controller._process is not None
         for node in changed:
             if not node.is_running:

@@ -28,19 +28,21 @@ if TYPE_CHECKING:
 FILTERS: Final = ("topic", "client_id", "group", "after", "times", "probability", "seed")
 REQUIRED: Final = ...
 REQUESTS: Final = "requests"
-"""The name of the exploration kind that contains the faults which clients retry."""
+"""The name under which exploration groups the faults that clients retry, such as a dropped response."""
 
 _FIRST_REFUSAL_MS: Final = 200
-"""Delays the first refusal, so that a service that does not wait for its output always commits before it.
-Every run then reports the same cause.
+"""How long the first refusal of a Produce request is delayed.
+
+A service that does not wait for its sends then always commits first, so every run reports the same bug.
 """
 
 _STOPPING_MS: Final = 1_000
-"""How long a request or call stays in flight after its service was sent a signal."""
+"""How long a request or database call is kept in flight after the service was sent SIGTERM or SIGKILL."""
 
 _ALONE_MS_MAX: Final = 5_000
-"""The longest time for which `refuse_alone` withholds input. It is reached if the service waits for more
-records, or if another broker of the cluster refuses the output.
+"""The longest time for which the `refuse_alone` fault withholds input records.
+
+It is reached if the service waits for more records, or if another broker of the cluster refuses the output.
 """
 
 _DELIVER_ONE_MS_MAX: Final = 30_000
@@ -68,7 +70,7 @@ class Argument:
 
     @property
     def field(self) -> str:
-        """Its name in a `FaultRule`."""
+        """The name of the `FaultRule` field that holds this parameter."""
         return "count" if self.name == "records" else self.name
 
 
@@ -134,11 +136,11 @@ class FaultKind:
             broker.serve(incoming, self.rule)
 
     def alter(self, _context: FaultContext, _response: Any) -> bool:
-        """Optionally change the response to a request that the fault fired at. Return whether it changed."""
+        """Optionally change the response to a request that the fault hit. Return whether it changed."""
         return False
 
     def finish(self, context: FaultContext, send: Callable[[], None]) -> None:
-        """Send the response to a request that the fault fired at. A subclass may drop or delay it."""
+        """Send the response to a request that the fault hit. A subclass may drop or delay it."""
         context.send_later(context.delay_ms, send)
 
 
@@ -475,7 +477,7 @@ class OddInput(FaultKind):
     inserted: ClassVar[str] = ""
 
     def batches(self, _model: Record, _now_ms: int) -> Iterator[bytes]:
-        """Yield the batches to insert before a record."""
+        """Yield the batches of unusual input, such as a tombstone, to insert before a produced record."""
         yield from ()
 
     def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:

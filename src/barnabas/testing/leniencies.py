@@ -1,7 +1,7 @@
 """Notes where a test's clients got a more lenient response than Apache Kafka gives, for the failure report.
 
-A request can only make a leniency possible. The leniency is recorded when that request gets a response
-without errors.
+Such a case is called a leniency. It is suspected when a request arrives, and recorded only if the response
+has no error.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ never gets a response.
 
 
 class _Possible(NamedTuple):
-    """A leniency that will be recorded if its request succeeds.
+    """A case in which Apache Kafka would refuse or delay a request. It is noted if the request succeeds.
 
     Attributes:
         topic: only errors of this topic rule it out; by default, any error does.
@@ -56,7 +56,7 @@ class _Possible(NamedTuple):
 
 
 class Leniencies:
-    """Detects the responses of one broker that strict broker mode would change.
+    """Detects the responses of one test broker that are more lenient than Apache Kafka's.
 
     Attributes:
         test_defaults: the settings that still have a test broker's default. Strict broker mode would not
@@ -72,7 +72,7 @@ class Leniencies:
         self._pending: dict[ClientConnection, dict[int, list[_Possible]]] = {}
 
     def watch(self, settings: Settings) -> None:
-        """Begin to note the leniencies of a broker with these settings."""
+        """Start watching for responses more lenient than Apache Kafka's, unless strict mode is on."""
         self._is_lenient = not settings.is_strict
         self._given = settings.statuses().keys()
 
@@ -88,7 +88,7 @@ class Leniencies:
         self._pending.pop(connection, None)
 
     def met_by(self, context: FaultContext, response: Any) -> Iterator[str]:
-        """Yield a sentence for each leniency that a response shows."""
+        """Yield a sentence for each way in which a response is more lenient than Apache Kafka's would be."""
         client = f"{context.spec.name} from {context.client_id!r}"
         is_woken = context.spec.key == ApiKey.FETCH and context.connection is self.waking
         if is_woken and _PARKED_FETCH not in self._given:

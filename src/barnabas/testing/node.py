@@ -161,7 +161,7 @@ class Node:
         self._warnings = warn_of_ignored(ignored | self._make_way(changes), changes)
 
     def _restart(self, changes: Mapping[str, object]) -> dict[str, str]:
-        """Restart with these changes to the declared settings; return why settings are ignored."""
+        """Restart with these changes to the original settings. Return why any settings are ignored."""
         with self._lock:
             if self._process is not None:
                 self._shut_down()
@@ -301,7 +301,7 @@ class Node:
         return self._requests
 
     def _record(self, history: Mapping[str, object] | None) -> None:
-        """Make this broker record a history, also after restarts.
+        """Make this broker record its clients' activity to a history file, also after restarts.
 
         Pass the arguments of a `Recorder`, or None to stop recording.
         """
@@ -316,7 +316,10 @@ class Node:
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Send rule removals to the broker, and copy its hit and request counts so that they outlive it."""
+        """Tell the broker which fault rules were removed, and copy its hit and request counts.
+
+        The copies keep the counts available after the broker's process has ended.
+        """
         with self._lock:
             if self._requests is not None and self.is_running:
                 self._requests.update(self._admin_command("faults")["requests"])

@@ -28,7 +28,10 @@ from barnabas.web.metrics_process import MetricsError, MetricsProcess
 from barnabas.web.startup import start_web
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
-"""The application's environment variables, hidden from brokers. Config providers may read the rest."""
+"""Matches the application's environment variables, which are hidden from brokers.
+
+Config providers may read the other variables.
+"""
 
 _PRELOADED_PACKAGES: Final = ("handlers", "controller", "server", "coordinator", "cluster", "admin_socket")
 _PRELOADED_APIS: Final = (18, 3, 19, 0, 1, 2, 22, 10, 11, 14, 12, 13, 8, 9, 68, 56, 58, 60, 62, 63, 67)

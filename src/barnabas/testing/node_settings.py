@@ -19,7 +19,7 @@ INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
 """The listener for replication and the test's helper methods. It is plaintext and exempt from faults."""
 
 SERVICE_LISTENER: Final = "BARNABAS_SERVICE"
-"""A copy of the client listener, by which the broker recognises a declared service."""
+"""A second client listener for the service under test, by which the broker recognises its requests."""
 
 USERNAME: Final = "test"
 PASSWORD: Final = "test-secret"
@@ -93,7 +93,7 @@ def changed_settings(given: object) -> dict[str, Any]:
 
 
 def of_service_listener(config: Mapping[str, object]) -> dict[str, object]:
-    """Return the settings of the service listener, copied from the broker's client listener."""
+    """Return the settings of the listener for the service under test, copied from the client listener."""
     listeners = str(config.get("listeners"))
     if SERVICE_LISTENER not in listeners:
         return {}

@@ -1,4 +1,4 @@
-"""The faults that change a topic's input: gaps, aborted transactions, tombstones, poison and partitions.
+"""The faults that put unusual input into a topic, such as tombstones, or give it extra partitions.
 
 A produced batch is split in two, and the unusual records are appended before each half. The second half stays
 in the request, so that the ordinary handler responds. Each unusual record copies the key and headers of the
@@ -76,9 +76,9 @@ def insert(
     request: Any,
     note: Callable[[Event], None],
 ) -> None:
-    """Append a rule's unusual records and the first half of each batch to the log.
+    """Split each produced batch, and append a fault's unusual records, such as tombstones, before each half.
 
-    The second half stays in the Produce request.
+    The first half is appended here. The second half stays in the Produce request.
     """
     if not (isinstance(rule.kind, OddInput) and rule.kind.inserted):
         return
@@ -91,7 +91,7 @@ def insert(
 
 
 def widen(services: Services, rule: FaultRule, request: Any) -> None:
-    """Give a topic more partitions when a CreateTopics or Metadata request creates it."""
+    """Add the `add_partitions` fault's extra partitions to the topics that a request creates."""
     extra = rule.count or 0
     for topic in request.topics or ():
         if not topic.name or not rule.covers(topic.name) or topic.name in services.image.topics:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
 
 TRIAL_VARIABLE: Final = "BARNABAS_TRIAL_DIR"
-"""The environment variable that `barnabas run` sets for its command."""
+"""The environment variable for the directory in which `barnabas run` passes a fault to its command."""
 
 
 class EnclosingRun(Protocol):

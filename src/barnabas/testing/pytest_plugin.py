@@ -197,8 +197,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-    """Stop the services and proxies that a fixture started at its teardown, before the servers it depends on
-    stop.
+    """Make a fixture's teardown stop the services and proxies that it started.
+
+    They then stop before the fixtures that they depend on, such as a database.
     """
     earlier = _unowned(request.config)
     yield
@@ -243,7 +244,10 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
-    """Recover the session broker before other fixtures' teardown; after it, reset it if configured."""
+    """Restart the session broker if it is down and clear its faults, before other fixtures' teardown.
+
+    After their teardown, reset its data if `reset_after_test` is set.
+    """
     if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
         shared.recover()
     yield
@@ -273,7 +277,7 @@ def _reports(item: pytest.Item) -> Iterator[tuple[str, str]]:
 
 @pytest.hookimpl(optionalhook=True, hookwrapper=True)
 def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> Generator[None, Any, None]:
-    """Print the reports shortly before pytest-timeout's thread method shows the output and exits."""
+    """Print the brokers' failure reports shortly before pytest-timeout's thread method ends the process."""
 
     def show() -> None:
         for name, text in _reports(item):

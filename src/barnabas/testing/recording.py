@@ -37,9 +37,7 @@ _EVENTS_MAX: Final = 100_000
 """The most events that one broker process records: about 15 MB, which takes a second or two to judge."""
 
 _BYTES_MAX: Final = 32 * 1024 * 1024
-"""The size limit of a history. Clients choose the names in events, so a limit on their
-number is not enough.
-"""
+"""The size limit of a history file. A limit on the number of events is not enough, as names can be long."""
 
 _RECORDS_MAX: Final = 50_000
 """The most records whose keys and hashes are recorded. Later batches are only counted."""
@@ -89,7 +87,7 @@ def _joined(request: Any) -> Event:
 
 
 class Recorder:
-    """Turns requests and responses into events.
+    """Turns a broker's requests and responses into events, and appends them to the run's history file.
 
     Args:
         position: this broker's position in its cluster.
@@ -182,7 +180,7 @@ class Recorder:
         header: RequestHeader,
         request: Any,
     ) -> Completion | None:
-        """Record the events that follow from a request alone.
+        """Record the events that a request shows by itself, such as a group join or a seek.
 
         Return a callback for its response, or None if the response does not matter.
         """

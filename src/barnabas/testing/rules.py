@@ -97,7 +97,7 @@ class FaultRule:
             raise ValueError("target and only must be strings")
         has_api = any(argument.name == "api" for argument in self.kind.arguments)
         self.errors = self._resolve() if has_api else self.kind.errors
-        """The APIs that it matches, each with the error to return, if any."""
+        """The API keys that the rule matches, each with the error to return, if any."""
         self.hits = 0
         self.matched = 0
         self._random = Random(self.seed)
@@ -131,7 +131,7 @@ class FaultRule:
                     written.append(topic)
 
     def passes(self, topics: str | None, topic: str) -> bool:
-        """Whether a topic passes one of this rule's filters, which may list several with `|`."""
+        """Whether a topic matches `topics`: names or patterns separated by `|`, or None for all."""
         for text in [None] if topics is None else topics.split("|"):
             written, number = self._written.get(text or "", []), (text or "").partition("#")[2]
             if (str(len(written)), written[-1:]) == (number, [topic]) or matches(text, topic):
@@ -193,7 +193,7 @@ class FaultRule:
     def fires(
         self, client_id: str, topics: Collection[str], groups: Collection[str], *, is_due: bool = True
     ) -> bool:
-        """Count a request of one of its APIs, and return whether the fault applies to it."""
+        """Count a request against the rule's filters, and return whether the fault hits it."""
         if self.hits == self.times or self.client_id not in (None, client_id):
             return False
         if self.topic is not None and not any(map(self.covers, topics)):

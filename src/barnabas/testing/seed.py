@@ -103,7 +103,10 @@ class Seed:
 
 
 def load_seed(path: str | os.PathLike[str] | None, topics: Topics = (), users: Users | None = None) -> Seed:
-    """Return the seed of a file, with `topics` and `users` overriding it, or raise ValueError."""
+    """Load the initial topics, records, users and ACLs from a TOML file, or raise ValueError.
+
+    `topics` and `users` override the file.
+    """
     stored = {} if path is None else _read(path)
     all_topics = _topic_fields(stored.get("topics", ()))
     for name, own in _topic_fields(topics).items():
@@ -178,7 +181,7 @@ def _acls(user: str, given: object, where: str) -> Iterator[Acl]:
 def command_topics(
     options: Mapping[str, int], environ: Mapping[str, str], brokers: int, warn: Callable[[str], None]
 ) -> dict[str, dict[str, Any]]:
-    """Return the topics of KAFKA_CREATE_TOPICS and of --topic `options`, whose partition counts win.
+    """Return the topics to create, from KAFKA_CREATE_TOPICS and `--topic`. The option's partition count wins.
 
     Applications use the KAFKA_ prefix too, so a malformed entry is only a warning.
     """

@@ -1,4 +1,6 @@
-"""Applies a seed inside a standalone broker before it serves, so it needs no listener and no login.
+"""Creates the initial topics, records, users and ACLs inside a standalone broker, before it serves clients.
+
+That needs no listener and no login.
 
 Only what is missing is added: topics and users that do not exist, ACLs that are not stored, and the records
 of partitions that were never written to.

@@ -38,9 +38,9 @@ def _text(name: str, value: object) -> str:
 
 
 class Service:
-    """A running service. Get one from `service` of a broker or cluster.
+    """The service under test, running as a process. Get one from `service` of a broker or cluster.
 
-    While exploring, it is started again whenever it exits by itself. Its group members are then evicted, so
+    During an exploration, it is restarted whenever it exits by itself. Its group members are then evicted, so
     that nothing waits for their session timeout.
     """
 
@@ -91,7 +91,7 @@ class Service:
 
     @property
     def output(self) -> str:
-        """The last MiB of its standard output and error, across restarts."""
+        """The last MiB of the service's standard output and error, across restarts."""
         return bytes(self._output).decode(errors="replace")
 
     @property
@@ -103,11 +103,11 @@ class Service:
         self._end(is_kill=False)
 
     def kill(self) -> None:
-        """Crash it with SIGKILL, and evict its group members."""
+        """Crash the service with SIGKILL, and remove its members from their consumer groups."""
         self._end(is_kill=True)
 
     def restart(self) -> None:
-        """Start it again, after `stop` if it is still running."""
+        """Start the service again, after `stop` if it is still running."""
         self.stop()
         self._start()
 

@@ -1,4 +1,4 @@
-"""Makes the settings of a restart apply where a stored dynamic config would hide them."""
+"""Makes the settings passed to a test broker's `restart` win over dynamic configs with the same keys."""
 
 from __future__ import annotations
 
@@ -20,8 +20,10 @@ _ALL_BROKERS: Final = ""
 
 
 def stored_on(node: Node) -> dict[str, Any]:
-    """Return a broker's dynamic configs: `values` by resource name, the static settings that are `hidden` by
-    them, and `has_elr`.
+    """Return a broker's dynamic configs.
+
+    The result has their `values` by resource name, the static settings that they override (`hidden`), and
+    whether eligible leader replicas are on (`has_elr`).
     """
     return dict(node._admin_command("faults", stored_configs=True))
 
@@ -45,9 +47,9 @@ class StoredConfigs:
         """The broker, resource name and key of each value that `undo` has to take back."""
 
     def make_way(self, restarted: Sequence[Node], changes: Mapping[str, object]) -> dict[str, str]:
-        """Replace the dynamic configs that would hide changed settings on restarted brokers.
+        """Replace or delete the dynamic configs that would override changed settings on restarted brokers.
 
-        Return the reason for each setting that is still hidden.
+        Return the reason for each setting that is still overridden.
         """
         hidden: dict[str, str] = {}
         for node in restarted if changes else ():

@@ -20,7 +20,10 @@ Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
-"""The most names and readers that are tracked. A report shows far fewer, but needs their earlier activity."""
+"""The most topics, groups and fetch positions that are tracked.
+
+A failure report shows far fewer, but needs their earlier activity.
+"""
 
 _RANGES_MAX: Final = 5
 _ROUTINE: Final = (ErrorCode.NONE, ErrorCode.MEMBER_ID_REQUIRED)
@@ -85,7 +88,7 @@ class Used:
 
     def __init__(self) -> None:
         self.now: dict[str, bool] = {}
-        """Maps `KIND NAME` to whether this test is the first to use it, with the most recent last."""
+        """Maps keys such as "topic orders" to whether this test is their first user. Most recent last."""
         self._earlier: dict[str, None] = {}
 
     def note(self, kind: Literal["topic", "group"], name: str) -> str:
@@ -153,7 +156,7 @@ class RecentTraffic:
         self.leniencies: dict[str, None] = {}
         self.used = Used()
         self._readers: dict[tuple[object, str, int], _Reader] = {}
-        """The readers by connection, topic and partition, with the most recently changed last."""
+        """The fetch state by connection, topic and partition, with the most recently changed last."""
         self._topic_ids: dict[str, bytes] = {}
         self._positions: dict[tuple[str, str, int], int] = {}
         """The offset after the last record sent, by client id, topic and partition."""

@@ -128,7 +128,10 @@ class Runs:
             yield kafka, (variables if self.services else proxied) | {shared_trial.VARIABLE: str(directory)}
 
     def collect(self, kafka: KafkaBase) -> None:
-        """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
+        """After the command has ended, stop the services and gather the results of the run.
+
+        This sets `is_hit`, `seen`, `histories` and the results in `trial`.
+        """
         for service in kafka.hooks.services:
             service.stop()
         own = kafka.hooks.recording
@@ -139,7 +142,10 @@ class Runs:
         self.histories = self.trial.histories()
 
     def report(self, kafka: KafkaBase) -> str:
-        """Return the reports of the brokers that the command used, or else only the services' output."""
+        """Return the failure reports of the brokers that the command used.
+
+        If the user did not ask for reports, return only the output of the services.
+        """
         if not self.wants_reports:
             return "\n".join(kafka.hooks.service_reports())
         reports = [kafka.report()] if self.trial.is_used or not self.trial.guests else []

@@ -1,4 +1,4 @@
-"""Explores a test that a library of another language reruns in its own process.
+"""Explores a test in another language, such as Java, whose test library does the reruns in its own process.
 
 The library only runs the test and reports how it ended. `search` expects to call a function for each run, so
 it runs on its own thread, where that function blocks until the library reports back.
@@ -49,7 +49,7 @@ _NOT_REPEATABLE: Final = (
 
 
 class _AbandonedError(Exception):
-    """The library has begun another exploration."""
+    """The test library began another exploration, or cancelled this one, before it finished."""
 
 
 @dataclass(slots=True)
@@ -192,7 +192,10 @@ class Explorations:
         strict: bool | None = None,
         verbose: bool | None = None,
     ) -> dict[str, Any]:
-        """Begin to explore a test that has passed, or to replay `fault`, and return the first step."""
+        """Start exploring a test that has passed, or replaying `fault`.
+
+        Return the first step for the test library: either to run the test, or the final result.
+        """
         command = [arguments.text("each of replay", word) for word in arguments.items("replay", replay)]
         new = _Test(name=arguments.text("test", test), command=command or [""])
         options = options_of_command(
@@ -229,7 +232,10 @@ class Explorations:
         return partial(_add_section, path, self._pages.setdefault(path, []))
 
     def next(self, failure: str | None = None, details: str = "") -> dict[str, Any]:
-        """Report how the run ended, and return the next step."""
+        """Take the result of the test library's latest run, and return the next step.
+
+        That step is either to run the test again, or the final result.
+        """
         failure = None if failure is None else arguments.text("failure", failure)
         with self._lock:
             test, _ = self._current()

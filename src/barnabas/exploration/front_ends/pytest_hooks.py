@@ -135,7 +135,7 @@ class Injector:
 
 
 class Rerunner(Injector):
-    """Runs each test without a fault, records its history, and lets a subclass run it again if it passed.
+    """Base pytest plugin that records each test without a fault. A subclass reruns the tests that pass.
 
     Args:
         timeout_s: a rerun may take this long plus twice the time of the first run.
@@ -185,9 +185,7 @@ class Rerunner(Injector):
 
     @property
     def _is_from_startup(self) -> bool:
-        """Return whether the fault must start before the fixtures, which may run the service and write its
-        input.
-        """
+        """Whether to install the fault before the fixtures, which may run the service and write input."""
         return self.fault is not None and not self.fault.counts_all_requests
 
     def _begin(self, name: str, kafka: Any) -> None:
@@ -204,7 +202,7 @@ class Rerunner(Injector):
 
     @contextmanager
     def including(self, name: str, kafka: Any) -> Iterator[None]:
-        """Make a broker fixture part of the current run, from before its seed until it closes."""
+        """Record a broker fixture as part of the current run, from before its initial records are written."""
         self._begin(name, kafka)
         try:
             yield
@@ -218,7 +216,7 @@ class Rerunner(Injector):
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
-        """End the session broker's fault before its reset writes the next test's seed."""
+        """Remove the fault from the session broker before that broker is reseeded for the next test."""
         yield
         self._end(*self._whole_trials)
 
@@ -393,7 +391,7 @@ class Explorer(Rerunner):
         marked, options = _accepted_by_markers(item), self._options_of(item)
 
         def is_first_line(fault: Fault) -> bool:
-            """Only exploration judges the history, so other faults need their replay command."""
+            """Whether a fault can also be reproduced by pasting one line of Python at the top of the test."""
             return fault.fixture in arguments and not (fault.needs_comparison or fault.only)
 
         def show(text: str) -> None:

@@ -1,1 +1,1 @@
-"""Builds the ledger of a run, and checks its properties. There is no I/O here."""
+"""Judges a test run from its recorded events, such as whether records were lost or repeated. Does no I/O."""

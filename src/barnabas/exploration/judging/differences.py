@@ -1,4 +1,4 @@
-"""Lists how a run's outcome differs from the baseline's, without excusing or explaining any difference."""
+"""Lists how a run's records, rows and HTTP requests differ from those of a run without a fault."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ _KEY: Final = attrgetter("key")
 
 
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
-    """Return the differences of a run, or none if its service has not settled.
+    """Return how a run's output differs from a fault-free run's; empty if the service has not finished.
 
     Args:
-        set_aside: the dead letter topics or tables, if they hold everything that is missing. They are then
-            reported instead of the missing output.
+        set_aside: a note that names the dead letter topics or tables, if they hold everything that is
+            missing. They are then reported instead of the missing output.
     """
     if run.service.backlog:
         return _first_of_each(copies.differences(run))
@@ -48,7 +48,7 @@ def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
 
 
 def uncompared(run: Ledger) -> dict[tuple[str, str], str]:
-    """Return each `table` and `topic` whose content cannot be compared, with its name and the reason."""
+    """Map ("table" or "topic", name) to the reason why its content cannot be compared between runs."""
     reasons = {}
     for norm in run.base.history.norms:
         if not norm.is_steady:
@@ -102,9 +102,8 @@ def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
 
 
 def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record]]) -> list[_Identity]:
-    """Return functions that identify a record by the JSON fields that are equal in all baselines.
-
-    That requires each value to have such a field.
+    """Return functions that identify a record by the JSON fields that are equal in all fault-free runs. A
+    record that has no such field is identified by its whole value.
     """
     first, *others = ([field_hashes(record.value) for record in records] for records in (usual, *repeats))
     varying = {
@@ -122,8 +121,8 @@ def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record
 
 
 def _identity(run: Ledger, topic: str) -> _Identity | None:
-    """Return a function that extracts the part of a topic's records that is equal in all
-    baselines, or None.
+    """Return a function that picks the part of a record to compare between runs, such as key and value.
+    Return None if no part is the same in all fault-free runs.
     """
     now, usual = run.topic(topic), run.base.topic(topic)
     if len(now.records) < now.count or len(usual.records) < usual.count:

@@ -1,6 +1,4 @@
-"""The facts in a ledger that belong to no single input record: about topics, groups, the service and the
-fault.
-"""
+"""Summaries of one test run for the checks: by topic, by consumer group, of the service and of the fault."""
 
 from __future__ import annotations
 
@@ -26,7 +24,7 @@ class Nature(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disturbance:
-    """The only facts about a run's fault that a property check may use.
+    """The facts about a run's injected fault that the checks for loss, duplicates and so on may use.
 
     Attributes:
         label: the cause to report for a finding about the fault's unusual input.
@@ -69,8 +67,8 @@ class TopicEntry:
             key.
         stored: all stored batches, including aborted ones and the retries of idempotent producers.
         is_itemised: `records` has each record with its offset.
-        is_joined_first: a group was assigned the topic while it was empty, so the baseline cannot show
-            whether that group starts at the end of the log.
+        is_joined_first: a group was assigned the topic while it was empty, so the run cannot show whether
+            that group starts at the end of the log.
     """
 
     def __init__(self, history: History, name: str, *, is_table: bool = False) -> None:
@@ -118,17 +116,16 @@ class GroupEntry:
 
 
 class ServiceEntry:
-    """What happened to the service as a whole.
+    """What happened to the service under test in one run: its starts, exits, calls and failures.
 
     Attributes:
-        calls: the work calls that a server handled. They show that the service was active, not what it
-            stored.
+        calls: the database or HTTP calls made for its work. They show activity, not what was stored.
         failures: each send or call that the service saw fail.
         end_ms: the latest time at which the service may have been running.
         is_awaited: the service kept running after the test's body, and exploration waited for it.
         unsettled: the event that ended that wait, if the service still had lag.
-        lifted: the event that ended a refusal of output which would otherwise have lasted forever.
-        backlog: the event that starts the copies written after the test's body.
+        lifted: the event at which a fault stopped refusing all of the service's output.
+        backlog: the event at which exploration began to write extra input, after the test's body.
         failed_replica: why its second instance did not run.
         lacks_server: a proxy could not reach its server.
     """

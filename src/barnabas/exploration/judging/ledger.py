@@ -1,7 +1,7 @@
-"""The ledger of a run: what each input record caused in each output topic or server.
+"""The *ledger* of a test run: what each input record caused in each output topic or server.
 
-Such a destination is a *sink*, and what a record causes there is an *effect*. The ledger only states facts,
-and the property checks judge them.
+Such a destination is a *sink*, and what a record causes there is an *effect*. The *baseline* is a run without
+a fault. The ledger only states facts, and the checks in `properties` judge them.
 """
 
 from __future__ import annotations
@@ -28,18 +28,16 @@ broker.
 """
 
 _SESSION_MS_MIN: Final = 6_000
-"""A join that takes this long waited for a session timeout. An ordinary rebalance only
-waits for a heartbeat.
-"""
+"""A group join that takes this long waited for a session timeout, and not just for a heartbeat."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Account:
-    """The part of a ledger for one sink: an output topic, or a database or other server that gets calls.
+    """What the service wrote in one run to one *sink*: an output topic, or a server such as a database.
 
     Attributes:
-        groups: the groups whose input causes the effects at this sink.
-        has_commits: all those groups commit offsets, so commits can be compared with effects.
+        groups: the consumer groups whose input causes these writes.
+        has_commits: all those groups commit offsets, so commits can be compared with the writes.
         rows: one for each input record. Without commits, one for each record that the producer tried to send.
         effects: the stored batches, or the calls to which the server responded.
         failures: the refused batches, or the failed calls.
@@ -61,7 +59,7 @@ class Account:
 
     @cached_property
     def consumed(self) -> list[tuple[Row, Event]]:
-        """The rows that were delivered and committed, each with its commit, in the order of the commits."""
+        """The input records that were delivered and committed, each with its commit, in commit order."""
         pairs = [(row, row.commit) for row in self.rows if row.commit and row.is_consumed]
         return sorted(pairs, key=lambda pair: (pair[1].number, pair[0].record.offset))
 
@@ -74,11 +72,11 @@ class Ledger:
     """What one run of a test read, committed and wrote on one broker or cluster.
 
     Args:
-        base: the baseline's ledger, which says what effects to expect. None if this is the baseline.
+        base: the ledger of the baseline, which is a run without a fault. None if this is the baseline.
 
     Attributes:
         hit: the first request or call that the fault affected.
-        topic, group: functions that return the entry for a name.
+        topic, group: functions that summarise what happened to a topic or group, given its name.
         history, fault: for planning and reports. A property check must read neither.
     """
 
@@ -103,7 +101,7 @@ class Ledger:
 
     @cached_property
     def rows(self) -> dict[str, list[Row]]:
-        """The input rows of each of the service's groups, with deliveries and commits but no effects."""
+        """The input records of each of the service's groups, with their deliveries and commits."""
         return {group: self._rows([group]) for group in self.roles.groups}
 
     @cached_property
@@ -113,9 +111,7 @@ class Ledger:
 
     @cached_property
     def inputs(self) -> list[Row]:
-        """The input records that the service did not write itself, each with the last
-        commit that covers it.
-        """
+        """The input records that the service did not write itself, each with the commit that covers it."""
         rows = self._rows(self.committers or self.roles.groups)
         return [row for row in rows if not self.roles.outputs.get(row.record.event.topic)]
 
@@ -125,14 +121,13 @@ class Ledger:
 
     @cached_property
     def outputs(self) -> list[Account]:
-        """An account for each output topic, in the same order in every run of a test."""
+        """What the service wrote to each output topic, in the same order in every run of a test."""
         return [self._topic_account(topic) for topic in self.roles.outputs]
 
     @cached_property
     def accounts(self) -> list[Account]:
-        """The accounts of the output topics, and of the servers that get calls.
-
-        The latter are used to place faults.
+        """What the service wrote to each output topic, followed by its calls to each server. The calls are
+        used to choose where to inject faults.
         """
         return [*self.outputs, *map(self._call_account, self.roles.targets)]
 
@@ -164,8 +159,8 @@ class Ledger:
         )
 
     def _can_link(self, output: str) -> bool:
-        """Whether output can be linked to input: the output topic, and each topic before it, has only input
-        keys.
+        """Whether records of an output topic can be matched to input records by key. Every key in that topic,
+        and in the intermediate topics that feed it, must be the key of an input record.
         """
         base, sources = self.base.history, self.roles.topics_of(self.roles.outputs[output])
         keys = set[str]()
@@ -199,12 +194,12 @@ class Ledger:
         return sum(self.history.end.received[topic] for topic in self.roles.topics_of(groups))
 
     def is_unread(self, groups: Collection[str]) -> bool:
-        """Whether the groups received fewer records than in the baseline."""
+        """Whether the groups received fewer records than in the run without a fault."""
         received, expected = self.history.end.received, self.base.history.end.received
         return any(received[topic] < expected[topic] for topic in self.roles.topics_of(groups))
 
     def is_finished(self, groups: Collection[str], before: Event | None = None) -> bool:
-        """Whether the groups received as much input as in the baseline, and committed all of it."""
+        """Whether the groups received as much input as without a fault, and committed all of it."""
         rows = [row for group in groups for row in self.rows.get(group, ()) if row.deliveries]
         end = before.number if before else len(self.history.events)
         return (
@@ -214,10 +209,7 @@ class Ledger:
         )
 
     def has_fixed_ratio(self, account: Account) -> bool:
-        """Whether each input record seems to give the same number of output records.
-
-        That is not so for an aggregate, whose count depends on timing.
-        """
+        """Whether each input record seems to give the same number of output records, unlike an aggregate."""
         inputs = self.base.input_count(account.groups)
         is_stream = not (account.is_calls or self.roles.is_table(account.sink))
         return is_stream and inputs > 0 and self.base.topic(account.sink).count % inputs == 0
@@ -228,7 +220,7 @@ class Ledger:
 
     @cached_property
     def surplus(self) -> dict[str, int]:
-        """The topics that have more records than in the baseline."""
+        """For each topic that has more records than in the run without a fault, how many more."""
         return dict(self._counts() - self.base._counts())
 
     @cached_property
@@ -244,9 +236,7 @@ class Ledger:
         return letters.detours(self)
 
     def may_be_diverted(self, account: Account) -> bool:
-        """Whether missing output may have gone elsewhere, as when a retry topic or an
-        error table has grown.
-        """
+        """Whether missing output may have gone elsewhere, such as to a retry topic or an error table."""
         if self.detours - {account.sink}:
             return True
         if self.redelivery or not account.failures:
@@ -260,21 +250,21 @@ class Ledger:
 
     @cached_property
     def has_all_effects(self) -> bool:
-        """Whether the service has visible effects, and none of them is missing."""
+        """Whether the service writes records, rows or requests that can be seen, and none is missing."""
         if self.missing or self.outcome.doubt or any(found.lacking for found in self.outcome.differences):
             return False
         return bool(self.outputs or self.outcome.written)
 
     @cached_property
     def has_difference(self) -> bool:
-        """Whether the service read less than in the baseline, or left different records, rows or requests."""
+        """Whether the service read less than without a fault, or left other records, rows or requests."""
         return bool(
             self.surplus or self.missing or self.outcome.differences or self.is_unread(self.roles.groups)
         )
 
     @cached_property
     def redelivery(self) -> Event | None:
-        """The first redelivery of input after the fault, unless the baseline has as many redeliveries."""
+        """The first redelivery of input after the fault, unless a fault-free run redelivers as much."""
         inputs = {*self.roles.inputs, *self.roles.unsure}
         own = [sent for sent in self.base.history.redeliveries if sent.topic in inputs]
         again = [sent for sent in self.history.redeliveries if sent.topic in inputs]
@@ -284,7 +274,7 @@ class Ledger:
         return min(later, key=lambda sent: sent.number, default=None)
 
     def is_replay(self, keys: Collection[str] = (), topic: str = "") -> bool:
-        """Whether repeated effects with these keys come from input that the service had already finished."""
+        """Whether duplicate output with these keys came from reprocessing input that was already done."""
         if (self.service.backlog or self.fault.spec.changes_input) and not self.after_hit("commit refused"):
             return True
         is_linked = bool(keys) and self.input_keys.issuperset(keys)
@@ -347,7 +337,7 @@ class Ledger:
 
     @cached_property
     def test_gave_up(self) -> bool:
-        """Whether the test failed while a service that keeps running after it was still producing effects."""
+        """Whether the test failed and ended while the service was still working, and so ended too soon."""
         end, finish = self.service.test_end, self.last_commit(self.roles.groups)
         if not (end and self.has_failed):
             return False
@@ -367,7 +357,7 @@ class Ledger:
         return any(event.number > end.number for event in work)
 
     def name(self, general: str) -> str:
-        """Return the real name of a topic or group, given its name in the history."""
+        """Return the real name of a topic or group, given its run-independent name such as `orders-*`."""
         return self.history.names.get(general) or self.base.history.names.get(general, general)
 
     def group_text(self, group: str) -> str:
@@ -386,7 +376,7 @@ class Ledger:
         return f"key {record.key} ({where})" if record.key else where
 
     def effect_text(self, account: Account, row: Row | None) -> str:
-        """Describe a row's effect for a report, or any effect of the account if the row is unknown."""
+        """Name an input record's output for a report, as in "the record of invoices for key 7 (...)"."""
         what = f"call to {account.sink}" if account.is_calls else f"record of {self.name(account.sink)}"
         return f"the {what} for {self.record_text(row.record)}" if row else f"a {what}"
 

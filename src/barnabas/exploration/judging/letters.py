@@ -47,8 +47,8 @@ def dead_letters(run: Ledger) -> dict[str, list[str]]:
 
 
 def detours(run: Ledger) -> set[str]:
-    """Return the topics and otherwise unused tables that got more than in the baseline, and so may hold
-    failed input.
+    """Return the topics and tables that may hold failed input, because they got more than without a fault. A
+    table counts only if the service does not normally write to it.
     """
     unrelated = [quote for quote in run.outcome.quotes if not quote.count]
     topics = run.surplus.keys() - {

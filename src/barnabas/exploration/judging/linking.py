@@ -1,7 +1,7 @@
-"""Links output records to the rows of the input that caused them, by their keys.
+"""Matches output records to the input records that caused them, by key.
 
-Keys often change from run to run, so records are linked within one run. The baseline says how much output
-each record must give. Its record with the same key is used, or else its key in the same position.
+Keys often change from run to run, so records are matched within one run. The run without a fault shows how
+much output to expect for a key. If that run lacks the key, the key at the same position is used.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def _due(rows: Sequence[Row], outputs: Sequence[Record]) -> int | None:
 def link(
     rows: Sequence[Row], attempts: Sequence[Record], base_rows: Sequence[Row], base_outputs: Sequence[Record]
 ) -> None:
-    """Give each row its `due`, `effects` and `failures`, where that is possible.
+    """Match output to input by key, and set each input row's expected, stored and refused output.
 
     Args:
         attempts: the stored and the refused records of one output topic, in the order of time.
@@ -93,10 +93,10 @@ def _link_key(rows: Sequence[Row], due: int, attempts: Sequence[Record], expecte
 
 
 def _slots_in_order(attempts: Sequence[Record], lacking: int, *, are_distinct: bool) -> list[int]:
-    """Give each output record a number by when it was first sent, for values that change in every run.
+    """Number the output records in the order of first sending, so that a retry shares its original's number.
 
-    A retry may have a new value too. So a refused record that is never stored gets its own number only as far
-    as output is `lacking` for the committed input.
+    This is for values that differ in every run, where a retry may have a new value too. So at most `lacking`
+    refused records count as never retried, and get their own numbers.
     """
     last_stored = {record.value: record.event.number for record in attempts if record.event.kind == "stored"}
     slots, known, count = [], dict[str, int](), 0

@@ -1,8 +1,8 @@
-"""Computes each table's *norm*, the content that all baselines agree on, and how another run differs from it.
+"""Computes each table's expected content, called its *norm*, and how a run differs from it.
 
-A column that differs between the baselines is ignored, and so is a table in which they write different
-numbers of rows. If a table ends with the same size in each baseline, all its rows are compared. If it grows,
-because the test never empties it, only the rows that each run wrote are compared.
+The norm is what the runs without a fault agree on. A column that differs between them is ignored, and so is a
+table in which they write different numbers of rows. If a table always ends with the same size, all its rows
+are compared. If the test never empties it, only the rows that each run wrote are compared.
 """
 
 from __future__ import annotations
@@ -20,15 +20,14 @@ from barnabas.testing.outcome.rows import Scalar
 Row = dict[str, Scalar]
 
 _PAIRED_MAX: Final = 200
-"""The most rows that are paired with their expected versions, which takes quadratic time.
-
-Further rows are reported as missing and extra.
+"""The most wrong rows that are paired with expected rows, which takes quadratic time. Further rows are
+reported as missing and extra.
 """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Norm:
-    """The expected content of one table, from the baselines.
+    """The expected content of one table, learned from the baselines, which are runs without a fault.
 
     Its fields are JSON values, because other processes read it.
 
@@ -76,10 +75,7 @@ class Norm:
         return run.written(self.table) if self.grows else run.after.get(self.table, Counter())
 
     def changes_by(self, run: Readings) -> int:
-        """Count the rows that a run changed.
-
-        An empty table counts as unchanged, because the test may have emptied it.
-        """
+        """Count the rows that a run changed. An empty table gives 0, as the test may have emptied it."""
         before, after = run.before.get(self.table), run.after.get(self.table)
         if not after or before == after:
             return 0
@@ -95,7 +91,7 @@ class Norm:
 
 
 class Change(NamedTuple):
-    """A row whose values are not the expected ones, with its state before the run if it existed then."""
+    """A table row with unexpected values. `earlier` is that row before the run, if it existed then."""
 
     expected: Row
     actual: Row
@@ -121,7 +117,7 @@ class Change(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TableDifference:
-    """How one table of a run differs from its norm.
+    """How one table differs from its expected content (`norm`) after a run.
 
     Attributes:
         repeated: extra rows that equal an expected one.
@@ -176,7 +172,7 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
 
 
 def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list[Norm]:
-    """Return the norm of each table, given two or more baselines and any runs without input."""
+    """Return each table's expected content, from two or more fault-free runs and any runs without input."""
     norms = [_norm_of(table, runs) for table in dict.fromkeys(table for run in runs for table in run.after)]
     for run in starved:
         norms = [_without_unrelated(norm, run) for norm in norms]
@@ -184,7 +180,7 @@ def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list
 
 
 def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
-    """Remove from a norm the rows that are written even without input, as by a timer or by the test."""
+    """Exclude from a table's expected content the rows that appear even without input, as from a timer."""
     if not (norm.is_written and norm.changes_by(starved)):
         return norm
     found = _difference(norm, starved)
@@ -194,10 +190,7 @@ def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
 
 
 def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:
-    """Return the candidate row with the most equal values.
-
-    Earlier columns break a tie, because keys usually come first.
-    """
+    """Return the candidate with the most values equal to `row`. Earlier columns, often keys, break ties."""
 
     def likeness(other: Row) -> tuple[int, list[bool]]:
         equal = [other[column] == value for column, value in row.items()]
@@ -239,9 +232,7 @@ def _difference(norm: Norm, run: Readings) -> TableDifference:
 
 
 def _counter(norm: Norm) -> str:
-    """Return a column whose values count up from 1, and so may be ids that the database generated, as SQLite
-    does.
-    """
+    """Return the name of an id column whose values are 1, 2, 3 and so on, or "" if there is none."""
     rows = _decoded(norm.rows)
     for column in filter(
         ALL_IDS.fullmatch, norm.columns if norm.columns[1:] and not norm.is_requests else ()
@@ -252,9 +243,8 @@ def _counter(norm: Norm) -> str:
 
 
 def _without_shifts(norm: Norm, run: Readings) -> TableDifference:
-    """Compare a table, ignoring a column of generated ids if necessary.
-
-    One lost or repeated row shifts all later ids, which must not make those rows count as wrong.
+    """Compare a table with its expected content, ignoring a column of auto-increment ids if necessary. One
+    lost or repeated row shifts all later ids, which must not make those rows count as wrong.
     """
     found = _difference(norm, run)
     if not ((found.changed or found.new) and (counter := _counter(norm))):
@@ -270,7 +260,7 @@ def _without_shifts(norm: Norm, run: Readings) -> TableDifference:
 
 
 def compare(norms: Sequence[Norm], run: Readings) -> list[TableDifference]:
-    """Return a `TableDifference` for each table that differs from its norm."""
+    """Return a `TableDifference` for each table that differs from its expected content in `norms`."""
     known = {norm.table: norm for norm in norms}
     for observer, name in run.after:
         is_requests = run.sources[observer] == "requests"

@@ -1,4 +1,4 @@
-"""The part of a ledger for what the service left outside Kafka: its tables, and its HTTP requests."""
+"""Compares what the service left outside Kafka, in tables and HTTP requests, with runs without a fault."""
 
 from __future__ import annotations
 
@@ -17,13 +17,12 @@ NO_OUTCOME: Final = "the service calls a server whose data Barnabas cannot read"
 
 
 class LateWrite(NamedTuple):
-    """Rows that appeared only after a fault stopped delaying the service's calls, and before any further
-    input.
+    """Rows that appeared after a fault stopped delaying the service's database calls, before any new input.
 
     Attributes:
-        held: the start of the reading at the end of the delay.
-        seen: the end of the later reading that has the rows.
-        earlier: the rows that the run had written to any table by the first of those readings.
+        held: the start of the table snapshot that was taken at the end of the delay.
+        seen: the end of the later snapshot that has the rows.
+        earlier: the rows that the run had written to any table by the first of those snapshots.
     """
 
     norm: Norm
@@ -34,12 +33,12 @@ class LateWrite(NamedTuple):
 
 
 class OutcomeEntry:
-    """A run's tables and HTTP requests, compared with those of the baselines.
+    """A run's tables and HTTP requests, compared with those of the runs without a fault.
 
     Attributes:
         written: the tables that the service changes without a fault.
-        final: the event that starts the reading which is compared.
-        traces: for each topic and table, the marked copies found in it.
+        final: the event that starts the last snapshot of the tables, which is the one compared.
+        traces: for each topic and table, which of the input copies that exploration added were found in it.
         probes: the same for the copies that were sent before the fault.
         quotes: for each topic and table that was written after a failure, the input records found in it.
     """
@@ -54,7 +53,7 @@ class OutcomeEntry:
 
     @cached_property
     def unreadable(self) -> str:
-        """The reason why the observers' readings cannot be compared, if there is one."""
+        """Why this run's tables and HTTP requests cannot be compared with a fault-free run's, or ""."""
         if not self._base.readings.sources:
             return ""
         for readings in (self._base.readings, self._run.readings):
@@ -69,7 +68,7 @@ class OutcomeEntry:
 
     @cached_property
     def doubt(self) -> str:
-        """The reason why an outcome equal to the baseline's would prove nothing, if there is one."""
+        """Why tables and requests equal to a fault-free run's would not prove this run correct, or ""."""
         readings, sources = self._run.readings, self._base.readings.sources
         if self.unreadable:
             return self.unreadable
@@ -95,7 +94,7 @@ class OutcomeEntry:
 
     @property
     def without_calls(self) -> list[str]:
-        """The observers of stores whose writes no fault can reach, such as a SQLite file."""
+        """The names of the stores that the service writes where no fault can reach, such as a SQLite file."""
         sources = self._base.readings.sources
         written = dict.fromkeys(norm.observer for norm in self.written)
         others = [name for name in written if name not in self._roles.targets]
@@ -104,9 +103,8 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged(self) -> list[str]:
-        """The observers that show no repeatable change in the baselines.
-
-        An HTTP server that gets only lookups is not included.
+        """The names of the observed databases and servers that show no repeatable change without a fault. An
+        HTTP server that gets only lookups is not included.
         """
         sources, changed = self._base.readings.sources, {norm.observer for norm in self.written}
         has_rows = {norm.observer for norm in self._base.norms}
@@ -119,9 +117,7 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged_in_use(self) -> list[str]:
-        """The `unchanged` observers that should show a change, because the service calls their store or the
-        test named them.
-        """
+        """The observed stores that show no change, although the service calls them or the test named them."""
         sources = self._base.readings.sources
         # A library that declares its service also observes each database that it finds.
         is_named = bool(self._roles.readers) and not self._base.of("declared")
@@ -132,7 +128,7 @@ class OutcomeEntry:
         ]
 
     def has_rows(self, subject: str) -> bool:
-        """Whether a name belongs to an observer of stored rows, and not to a topic or to HTTP traffic."""
+        """Whether a name is that of an observed store of rows, and not of a topic or an HTTP server."""
         return self._run.readings.sources.get(subject) in ("tables", "function")
 
     @cached_property
@@ -151,7 +147,7 @@ class OutcomeEntry:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the service has an outcome outside Kafka, and nothing is missing from it."""
+        """Whether the service writes tables or sends HTTP requests, and no expected one is missing."""
         return bool(self.written) and not self.doubt and not any(found.lacking for found in self.differences)
 
     @cached_property

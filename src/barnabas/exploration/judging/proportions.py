@@ -1,7 +1,7 @@
-"""Checks that counts and sums grow in proportion to the copies that were written after a test's body.
+"""Checks that counts and sums in the output grow in proportion to the input records that exploration adds.
 
-Two rounds of trial copies show what one copy adds to each measure. A measure that does not rise equally in
-both rounds, such as the size of a log of batches, is ignored.
+Two trial rounds show what one added record contributes to each count or sum. One that does not rise equally
+in both rounds, such as the size of a log of batches, is ignored.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Measure(NamedTuple):
 
 
 class Disproportion(NamedTuple):
-    """A measure whose value is not what the number of copies predicts. `each` is what one copy adds."""
+    """A count or sum that does not match the number of added input records. One record adds `each`."""
 
     measure: Measure
     actual: float
@@ -55,7 +55,7 @@ def _is_close(first: float, second: float) -> bool:
 
 
 def disproportions(events: Iterable[Event]) -> list[Disproportion] | None:
-    """Return the measures that are out of proportion, or None if none is known to rise with the copies."""
+    """Return the counts and sums that do not match the added input, or None if none is known to follow it."""
     readings, progress, rounds, copies = Readings(), Progress({}), [], 0
     for event in events:
         readings.apply(event)

@@ -1,4 +1,4 @@
-"""Which clients are the service's and which the test's, and so what is input and what is output.
+"""Decides which clients belong to the service and which to the test, and which topics are input or output.
 
 The user's options come first, then what the testing library knows, and then inference. The broker cannot see
 which producer belongs to which consumer, so inference uses the order of events. It never interprets a name,
@@ -22,7 +22,7 @@ ROLES: Final = ("service", "test", "input", "output", "internal", "table_topic",
 SERVICE, TEST, INPUT, OUTPUT, INTERNAL, TABLE_TOPIC, TEST_TABLE = ROLES
 
 GivenRoles = tuple[tuple[str, str], ...]
-"""The user's options: each a role, and a pattern for the names that have it."""
+"""The user's role options as (role, name pattern) pairs, such as ("input", "orders-*")."""
 
 _SYSTEM_TOPICS: Final = ("_schemas", "__consumer_offsets", "__transaction_state")
 _CLOSING_MS: Final = 500
@@ -42,7 +42,7 @@ def parse_roles(texts: Iterable[str]) -> GivenRoles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Roles:
-    """The roles in one test. Names are those of a `History`, which are the same in every run.
+    """Which topics and groups are the service's input, output and consumers, and which belong to the test.
 
     Attributes:
         inputs: the topics that the test writes for the service.
@@ -53,7 +53,7 @@ class Roles:
         test_readers: the same for the test.
         unsure: the topics for which it is unknown whether the service is the writer or the reader.
         source: where the roles come from; empty if they are only inferred.
-        has_listener: the service is a declared process, so the broker recognises each of its requests.
+        has_listener: Barnabas runs the service's process, and recognises its requests by their listener.
         guessed: each group that is only presumed to be the test's, with its topic. It may really be a service
             that writes the outcome.
     """
@@ -116,7 +116,7 @@ def _sender_of(event: Event, given: GivenRoles, *, has_listener: bool) -> str:
 
 
 class _Known:
-    """What the user and the library say about the groups and topics of a history."""
+    """What the user's options and the testing library say about who owns each group and topic."""
 
     def __init__(self, history: History, given: GivenRoles) -> None:
         self.has_listener = any(event.is_service for event in history.events)
@@ -166,7 +166,7 @@ class _Known:
 
 
 def _is_only_appended_to(history: History, topic: str) -> bool:
-    """Whether a declared service writes to a topic, but neither commits it nor reads what it wrote."""
+    """Whether the service writes to a topic, but never commits offsets for it or reads back what it wrote."""
     groups = {member.group for member in history.on_topic(topic, "assigned") if member.is_service}
     if any(commit.group in groups for commit in history.on_topic(topic, "committed")):
         return False
@@ -230,9 +230,7 @@ class _Flow:
         return groups
 
     def _pending(self, group: str, first: Event, progress: Progress) -> tuple[set[int], set[tuple[str, str]]]:
-        """Return the connections of a group's members that have uncommitted input, and the records of those
-        input topics.
-        """
+        """Return the connections of a group's members with uncommitted input, and those topics' records."""
         topics = {topic for reader, topic, _ in progress.open if reader == group}
         members, records = set[int](), set[tuple[str, str]]()
         for topic in topics:
@@ -259,7 +257,7 @@ class _Flow:
         return not records.isdisjoint(first.records) or (is_same_member and is_services_producer)
 
     def _is_read_back(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether the test reads output using the service's group id. Two of three signs must agree."""
+        """Whether the test reads an output topic with the service's group id. Two of three signs decide."""
         if group == NO_GROUP:
             return True
         lookups = self._lookups(group, first.topic)
@@ -284,9 +282,7 @@ class _Flow:
         return is_from_seeder or not writers.isdisjoint(readers)
 
     def _drop_checking_consumers(self) -> None:
-        """Stop treating a consumer that reads only output as the producer of other output, if another group
-        can be.
-        """
+        """Stop treating a group that only reads output as a topic's writer, if another group can be."""
         active = {group for group, role in self._known.groups.items() if role == SERVICE}
         if not active:
             active.update(self._history.committers)
@@ -297,10 +293,7 @@ class _Flow:
 
 
 def _commits_while_running(history: History, topic: str) -> bool:
-    """Whether a topic's consumer commits while it runs, as a service does.
-
-    A test's consumer usually commits only when it closes.
-    """
+    """Whether a topic's consumer commits while running, as a service does, and not only on closing."""
     sent = history.on_topic(topic, "delivered")[0]
     commits = [commit for commit in history.on_topic(topic, "committed") if commit.number > sent.number]
     if not commits:
@@ -314,10 +307,10 @@ def _commits_while_running(history: History, topic: str) -> bool:
 
 
 def _is_written_by_caller(history: History, topic: str) -> bool:
-    """Whether the service is a topic's producer: calls shortly precede each write, and none follows the last
-    delivery.
+    """Whether a topic's producer is the service, judged by the timing of its database or HTTP calls.
 
-    A consumer's last record may cause no call either, so rows must also have appeared before any work call.
+    A call must shortly precede each write to the topic, and no call may follow the last delivery. A consumer
+    can look the same, so table rows must also have appeared before any call that followed a delivery.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:
@@ -332,8 +325,8 @@ def _is_written_by_caller(history: History, topic: str) -> bool:
 
 
 def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:
-    """Map each called server to the groups that had uncommitted input during its calls, or else to the groups
-    that read last.
+    """Map each server that the service called to the consumer groups whose input caused the calls. Those are
+    the groups with uncommitted input at the time, or else the groups that read last.
     """
     callers: dict[str, frozenset[str]] = {}
     latest = frozenset[str]()
@@ -347,8 +340,8 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
 
 
 def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozenset[str]]) -> dict[str, str]:
-    """Return the consumers of output that may be a service after all: calls follow their deliveries, or they
-    commit while no calls are visible.
+    """Return the groups presumed to be the test's that may really be a service, each with its topic. Such a
+    group commits although no database or HTTP calls are seen, or calls follow its last delivery.
     """
     guessed: dict[str, str] = {}
     work = [call for call in history.of("called") if call.sequence]
@@ -364,7 +357,7 @@ def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozens
 
 @lru_cache(maxsize=16)
 def roles_of(history: History, given: GivenRoles = ()) -> Roles:
-    """Return the roles, given the history of a run without a fault."""
+    """Work out which topics and groups are the service's and which the test's, from a fault-free run."""
     known = _Known(history, given)
     flow = _Flow(history, known)
     workers = set[str]().union(*flow.causes.values())

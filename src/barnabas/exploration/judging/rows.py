@@ -1,4 +1,4 @@
-"""The rows of a ledger: each input record, with its deliveries and the commit that covers it."""
+"""Tracks each input record of a test run, with its deliveries and the offset commit that covers it."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ class Row:
 
     Attributes:
         commit: the commit after which none of the service's groups would read the record again.
-        count: the number of records that the row stands for. It is above 1 for records that were only
-            counted, and were delivered and committed together.
-        due: how many effects the record has in the baseline; None if effects cannot be linked to it.
-        effects: the distinct effects that were stored.
+        count: the number of records that the row stands for. It is above 1 for a range of offsets whose keys
+            are unknown, and that was delivered and committed together.
+        due: how many output records it gives without a fault; None if output cannot be matched to it.
+        effects: the distinct output records that were stored for it.
         failures: the attempts that failed.
-        may_be_merged: a missing effect may be part of another with the same key, as in an aggregate.
+        may_be_merged: missing output may be part of a record with the same key, as in an aggregate.
     """
 
     record: Record
@@ -46,9 +46,7 @@ class Row:
 
 
 class _Partition:
-    """The deliveries of one partition until its topic is recreated, and the commits that advanced each
-    group's offset.
-    """
+    """One partition's deliveries, and the commits that advanced each group's offset in it."""
 
     def __init__(self) -> None:
         self.deliveries: list[Event] = []
@@ -80,14 +78,14 @@ class _Partition:
 
 
 def has_records(history: History, topic: str) -> bool:
-    """Whether the key and offset of each record of a topic are known. Unusual input shifts the offsets."""
+    """Whether the key and offset of each record of a topic are known. Injected records shift the offsets."""
     if topic not in history.records or history.on_topic(topic, "inserted"):
         return False
     return history.end.received[topic] <= len(history.records[topic]) or bool(history.of("transaction"))
 
 
 def rows_of(history: History, topic: str, groups: Collection[str]) -> list[Row]:
-    """Return the rows of a topic that `groups` read, without their effects."""
+    """Return a `Row` for each record of a topic, with its deliveries and its commit by `groups`."""
     partitions: defaultdict[tuple[int, int], _Partition] = defaultdict(_Partition)
     effective = {commit.number for commit in history.end.commits}
     events = history.on_topic(topic, "seeded", "stored", "delivered", "committed")

@@ -1,6 +1,6 @@
-"""Checks a run for every property, and combines the results: findings, differences, safe, or not judged.
+"""Runs all checks on a test run, and classifies it: it shows a bug, differs, is safe, or cannot be judged.
 
-The evidence is in the ledger. A failed test only confirms behaviour that a correct service might also show.
+The evidence is the recorded events. A failed test only confirms behaviour that could otherwise be correct.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from barnabas.exploration.planning.placement import PLACEMENTS
 from barnabas.testing.events import HEARTBEATS
 
 Causes = Collection[tuple[str, str]]
-"""The cause and subject of each finding that an exploration has established."""
+"""The bugs confirmed so far, as (cause, topic or other subject) pairs, such as ("lost", "invoices")."""
 
 EARLY: Final = ("early_commit", "commit_ahead")
 OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
-"""The causes that can follow from an early commit. Timing decides which of them a run shows."""
+"""The labels that a premature offset commit can be reported under. Timing decides which a run shows."""
 
 _EXPLANATIONS: Final = (
     "expired_producer",
@@ -51,11 +51,11 @@ _EXPLANATIONS: Final = (
     "redelivery",
     "failure",
 )
-"""The causes that can explain a failed test, the most specific first."""
+"""The labels of the bugs that can explain a failed test, the most specific first."""
 
 
 class Clearance(NamedTuple):
-    """The result of a run that has no finding: safe, different, or not judged.
+    """The result of a run that showed no bug: it is safe, its output differs, or it could not be judged.
 
     Attributes:
         has_stopped: the application stopped and would continue after a restart, or it is waiting for the
@@ -90,7 +90,7 @@ class Clearance(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Assessment:
-    """The findings of a run, and the `Clearance` that applies if there are none.
+    """The bugs that a run showed (`verdicts`), and how to classify it if there are none (`clearance`).
 
     Attributes:
         is_undisturbed: the test passed, with the same deliveries and output as without the fault.
@@ -131,9 +131,7 @@ def _excuse(run: Ledger) -> str:
 
 
 def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Verdict]:
-    """Relabel the verdicts that follow from an early commit at the same sink with the
-    cause of that commit.
-    """
+    """Merge the violations that one premature offset commit caused, such as a loss, into one report."""
     labels = {verdict.subject: verdict.cause for verdict in verdicts if verdict.cause in EARLY}
     labels |= {subject: cause for cause, subject in established if cause in EARLY}
     found: dict[tuple[str, str], Verdict] = {}
@@ -187,9 +185,7 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
 
 
 def _resumes_at_own_offset(run: Ledger) -> bool:
-    """Whether the service rejoined and skipped an uncommitted record on purpose, because it stores its own
-    offsets.
-    """
+    """Whether the service rejoined and skipped an uncommitted record because it stores its own offsets."""
     joins = [join.number for join in run.after_hit("joined") if join.group in run.roles.groups]
     if not (joins and run.service.is_settled):
         return False
@@ -218,7 +214,7 @@ def _why_replay_shows_nothing(run: Ledger) -> str:
 
 
 def _why_not_safe(run: Ledger) -> str:
-    """Return why a run is not safe although its properties hold and it has no difference."""
+    """Return why a run cannot be called safe although no check failed and its output is as usual, or ""."""
     if run.base.service.is_awaited and not run.service.is_awaited:
         return "the run ended before the service had finished its work"
     if run.service.backlog:
@@ -249,7 +245,7 @@ def _why_incomplete(run: Ledger) -> str:
 
 
 def _as_uncertain(run: Ledger, verdict: Verdict) -> Difference | None:
-    """Return a verdict as a difference if it rests on an inferred role."""
+    """Downgrade a violation to an `uncertain` difference if it rests on a guess about who owns a client."""
     end, name = run.history.end, run.name(verdict.subject)
     if (
         verdict.cause in ("lost", "resent")
@@ -286,7 +282,7 @@ def _has_stopped(run: Ledger) -> bool:
 
 
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
-    """Return the reason why a run without a violation or a difference is not judged, if there is one."""
+    """Return a "not judged" result with its reason, if a run without bugs or differences proves little."""
     placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
     is_equal = isinstance(results[NO_LOSS], Holds) and not reason
     for name in (ORDER,) if _is_spread(run) else placement.tests:
@@ -304,9 +300,8 @@ def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | N
 def _clearance(
     run: Ledger, results: Mapping[str, Result], established: Causes, uncertain: Sequence[Difference]
 ) -> Clearance:
-    """Classify a run without a finding.
-
-    It is safe if the service settled with the baseline's outcome, and a bug would have been visible.
+    """Classify a run that showed no bug as safe, different or not judged. It is safe if the service finished
+    with the same output as without a fault, and a bug would have been visible.
     """
     is_waiting = run.fault.spec.is_retried and run.waiting_group and not run.service.is_settled
     if run.has_failed and is_waiting and (excuse := _excuse(run)):
@@ -345,7 +340,7 @@ def _clearance(
 
 
 def _losses(run: Ledger, differences: Sequence[Difference], verdicts: Sequence[Verdict]) -> Iterator[Verdict]:
-    """Yield a verdict for output that is missing after a failed test, unless another finding explains it."""
+    """Report output that is missing after a failed test as lost, unless another violation explains it."""
     causes = {part.cause for verdict in verdicts for part in (verdict, *verdict.merged)}
     if not run.has_failed or run.service.backlog or not causes <= {*EARLY, "duplicates", "replayed"}:
         return
@@ -384,9 +379,8 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
 def counterparts(
     fault: Fault, runs: Sequence[History], baselines: Sequence[History]
 ) -> list[tuple[History, list[History]]]:
-    """Pair each history that a fault hit with the baseline histories that may belong to the same test.
-
-    A command can start many brokers, so there may be several candidates. An incomplete history is not paired.
+    """Pair each broker's history that the fault hit with the fault-free histories that may be of the same
+    test. A command can start many brokers, so there may be several. A truncated history gets none.
     """
     pairs = []
     for run in runs:
@@ -404,9 +398,7 @@ def counterparts(
 
 
 def _agreed(candidates: Sequence[Assessment]) -> Assessment:
-    """Keep only the verdicts that hold against every candidate baseline, since any of them may be the right
-    one.
-    """
+    """Keep only the violations found against every fault-free run that may belong to the same test."""
     causes = set.intersection(*({verdict.cause for verdict in one.verdicts} for one in candidates))
     return Assessment(
         [verdict for verdict in candidates[0].verdicts if verdict.cause in causes],
@@ -427,7 +419,7 @@ def assess(
     roles: GivenRoles = (),
     established: Causes = (),
 ) -> Assessment:
-    """Judge a run that `fault` hit, given its histories and those of a run without it."""
+    """Judge a run that `fault` hit, by comparing its recorded events with those of a run without a fault."""
     incomplete = Assessment(
         [], Clearance(False, "its history is incomplete, or has no counterpart without the fault")
     )

@@ -1,1 +1,1 @@
-"""The evidence of a run: the history of its brokers, and the tables and HTTP requests of its service."""
+"""What exploration records of a test run: the brokers' events, and the service's tables and HTTP requests."""

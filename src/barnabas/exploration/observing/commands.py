@@ -1,4 +1,4 @@
-"""Reads an outcome from the output of a command, for `barnabas run --observe`."""
+"""Runs the command of `barnabas run --observe`, which prints the data that the service under test stored."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def read_command(words: Sequence[str], variables: Mapping[str, str]) -> object:
 
 
 def parse_output(text: str) -> object:
-    """Read a JSON array of rows, an object of such arrays, or else a row from each line."""
+    """Parse a command's output into rows: a JSON array, a JSON object of such arrays, or one row per line."""
     whole = _json_or_text(text)
     if isinstance(whole, dict):
         return whole if all(isinstance(rows, list) for rows in whole.values()) else [whole]

@@ -1,5 +1,6 @@
-"""The indexed events of one broker or cluster during one run. It does not know which
-clients are the service.
+"""Indexes the events that one test broker or cluster recorded during one run of a test.
+
+This module does not know which clients belong to the service under test.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class Record(NamedTuple):
 
 
 class Progress:
-    """The state of a run after some of its events.
+    """What had been delivered, stored and committed at one point in a test run.
 
     Attributes:
         open: (group, topic, partition) with delivered records that the group has not committed.
@@ -110,7 +111,10 @@ class Progress:
 
 
 def _records(batches: Iterable[Event]) -> dict[str, list[Record]]:
-    """Return the records of each topic, unless some were only counted or the topic was recreated."""
+    """Return the records in these batches, by topic.
+
+    A topic is omitted if it was recreated, or if some of its batches were recorded without their records.
+    """
     found: defaultdict[str, list[Record]] = defaultdict(list)
     ends, ids, incomplete = Counter[tuple[str, int]](), dict[str, int](), set()
     for batch in sorted(batches, key=lambda one: one.number):
@@ -123,7 +127,10 @@ def _records(batches: Iterable[Event]) -> dict[str, list[Record]]:
 
 
 def _general_names(names: Iterable[str]) -> dict[str, str]:
-    """Map each name to its pattern, and number equal patterns in order, as in `orders-*#2`."""
+    """Map each topic or group name to a name that is the same in every run.
+
+    Random parts become `*`. Names that then collide are numbered in order, as in `orders-*#2`.
+    """
     patterns = {name: pattern_of(name) for name in names}
     uses, numbers = Counter(patterns.values()), Counter[str]()
     for name, pattern in patterns.items():
@@ -133,16 +140,18 @@ def _general_names(names: Iterable[str]) -> dict[str, str]:
 
 
 class History:
-    """The events of one broker or cluster in one run, with names that are the same in every run.
+    """The events of one broker or cluster in one test run.
+
+    Random parts of topic and group names are replaced with `*`, so that runs can be compared.
 
     Attributes:
         fixture: its pytest fixture, if any.
         recorded: the same events with their real names.
         names: the real name of each topic and group.
-        repeats: set on a baseline. The histories of further runs without a fault, which show the parts of
-            the outcome that vary from run to run.
-        starved: the outcomes of runs in which the service was given no input. They show what the service
-            writes regardless of its input.
+        repeats: set only on a baseline, which is a run without a fault. The histories of further such runs,
+            which show what varies from run to run.
+        starved: the table contents from runs in which the service was given no input. They show what the
+            service writes regardless of its input.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
@@ -181,8 +190,9 @@ class History:
         return self._of[kinds].copy()
 
     def general_name(self, text: str) -> str:
-        """Return this history's name for the topic or group in a fault's filter, given a real name or a
-        pattern.
+        """Return the name that this history uses for a topic or group, such as `orders-*` for `orders-81723`.
+
+        `text` comes from a fault's filter, and may be a real name or a pattern.
         """
         return next((general for general, name in self.names.items() if name == text), pattern_of(text))
 
@@ -202,7 +212,7 @@ class History:
 
     @cached_property
     def norms(self) -> list[Norm]:
-        """The expected content of each table, from this baseline and its repeats."""
+        """The expected content of each table, learned from this fault-free run and the repeats of it."""
         runs = [self.readings, *(other.readings for other in self.repeats)]
         return norms_of(runs, self.starved) if self.repeats else []
 
@@ -241,8 +251,8 @@ class History:
 
     @cached_property
     def _sent(self) -> dict[tuple[str, int], tuple[list[Event], list[int], list[int]]]:
-        """An index of each partition's deliveries: sorted by offset, their offsets, and the running maximum
-        of their ends.
+        """For each partition: the deliveries sorted by offset, their start offsets, and the running maximum
+        of their end offsets.
         """
         found = defaultdict(list)
         for one in sorted(self.of("delivered"), key=lambda one: one.offset):
@@ -274,7 +284,7 @@ class History:
         return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.groups_by_topic))
 
     def began_at_end(self, skipped: Record) -> bool:
-        """Whether a consumer without a committed offset looked one up, and then fetched from the end."""
+        """Whether a consumer skipped a record by starting at the log end, having no committed offset."""
         end, looked_up = 0, set[int]()
         for event in self.events:
             if event.kind == "request" and event.api == "ListOffsets":
@@ -290,7 +300,7 @@ class History:
         return False
 
     def joins_first(self, topic: str) -> bool:
-        """Whether a group was assigned a topic while it was empty.
+        """Whether a group was assigned the topic before any record was written to it.
 
         Such a run cannot show whether the group starts at the end of the log.
         """

@@ -35,7 +35,7 @@ class Original:
 
 
 class Letter:
-    """A record or a row that a service wrote after a failure."""
+    """A possible dead letter: a record or table row that the service wrote after a failure."""
 
     def __init__(self, content: object, now: datetime) -> None:
         self._fields = _fields(content, now)
@@ -51,7 +51,9 @@ class Letter:
         return bool(re.search(rf"(?<!\w){re.escape(record.key)}(?!\w)", self._text))
 
     def may_refer_to(self, record: Original) -> bool:
-        """Whether this letter may be about a record: it contains part of the record or its position, or that
-        cannot be ruled out.
+        """Whether this dead letter may be about an input record.
+
+        It may if it shares a word with the record or names the record's position. A binary record can never
+        be ruled out.
         """
         return record.is_binary or record.position <= self._words or not record.words.isdisjoint(self._words)

@@ -1,6 +1,6 @@
-"""Makes copies of a record that each carry a unique mark, and finds those marks in an outcome.
+"""Copies a record with a unique number in its ids, and finds those numbers in the service's output.
 
-A mark is a number of nine digits, so it fits a 32-bit column. It keeps the type of what it replaces.
+The number is called a mark. It has nine digits, so it fits a 32-bit column. A marked field keeps its type.
 """
 
 from __future__ import annotations
@@ -15,15 +15,17 @@ from typing import Any, Final
 from barnabas.testing.seed import Record
 
 PROBES: Final = 3
-"""The number of marked copies in each of two trial rounds, which show where marks appear and what one copy
-adds.
+"""How many copies of a record are sent in each of two trial rounds before the fault.
+
+The rounds show where the copies' ids appear in the output, and how much output one copy adds.
 """
 
 OWN_IDS: Final = re.compile(r"(?i)_?id|uuid|(event|message|ce)[_-]?id")
 ALL_IDS: Final = re.compile(r"(?i:(.*[_-])?(uu)?id|idempotency.?key)|.*(Id|ID)")
-"""The names of all id fields.
+"""Matches the name of any id field, including foreign keys such as `customer_id`.
 
-They may refer to rows that must exist, so they are marked only if marking OWN_IDS was not enough.
+A foreign key may have to refer to an existing row. So copies of a record get new values in these fields only
+if changing the OWN_IDS fields was not enough.
 """
 
 _UUID: Final = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -37,7 +39,7 @@ def _marked_text(text: str, mark: int) -> str:
 
 
 def _marked_bytes(data: bytes | None, mark: int) -> bytes | None:
-    """Add a mark to data that is a plain word.
+    """Put the unique number `mark` into a key, value or header, if that is a plain word.
 
     Other data is left unchanged, because its reader expects a format.
     """
@@ -60,7 +62,10 @@ def _marked_json(name: str, value: Any, key: str | None, ids: re.Pattern[str], m
 
 
 def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
-    """Return a copy with a mark in its key, in the fields that equal the key, and in those named `ids`."""
+    """Return a copy of a record that can be recognised by the unique number `mark`.
+
+    The number goes into the key, the fields that equal the key, and the fields whose names match `ids`.
+    """
     key, value = model.key.decode(errors="replace") if model.key else None, model.value
     try:
         document = json.loads(value or b"")
@@ -77,5 +82,5 @@ def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
 
 
 def marks_in(texts: Iterable[str]) -> Counter[int]:
-    """Count, for each mark, the texts that contain it."""
+    """For each mark, the nine-digit id of a copied record, count the texts that contain it."""
     return Counter(mark for text in texts for mark in set(map(int, _MARK.findall(text))))

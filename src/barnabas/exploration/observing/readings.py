@@ -1,4 +1,4 @@
-"""The readings of a service's outcome during one run, rebuilt from its events."""
+"""Snapshots of the service's tables and HTTP requests during one test run, rebuilt from recorded events."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from barnabas.testing.events import Event, Source
 from barnabas.testing.outcome.tables import SEQUENCES
 
 Table = tuple[str, str]
-"""The name of an observer, and that of one of its tables."""
+"""Identifies a table: the name of the observer that reads its database, and the table's name."""
 
 Tables = dict[Table, Counter[str]]
 
 
 @dataclass(slots=True)
 class Reading:
-    """The content of all tables, read between two events, and the reason for each observer that failed."""
+    """One snapshot of all observed tables, with an error for each database that could not be read."""
 
     start: Event
     end: Event
@@ -72,7 +72,7 @@ class Readings:
 
     @property
     def final(self) -> Reading | None:
-        """The last reading after the test's body."""
+        """The last snapshot of the tables that was taken after the test's body."""
         return next((reading for reading in reversed(self.all) if reading.start.moment == "after"), None)
 
     @property

@@ -1,4 +1,4 @@
-"""Follows the sequences of a database that no column owns, to see which keys a service takes from them."""
+"""Tracks standalone database sequences, to find the key columns that the service fills from them."""
 
 import json
 from collections import Counter
@@ -9,7 +9,7 @@ from barnabas.testing.name_patterns import pattern_of
 
 
 class Sequences:
-    """The rows of one observer's `tables.SEQUENCES` during a run."""
+    """The state of one database's standalone sequences during a run, from the `tables.SEQUENCES` rows."""
 
     def __init__(self) -> None:
         self._rows = Counter[str]()
@@ -25,8 +25,9 @@ class Sequences:
 
     @property
     def keys(self) -> list[tuple[str, str, str, str]]:
-        """The columns that may hold sequence values, each as table and column, and the table and key that it
-        is or refers to.
+        """The columns that may hold sequence values, as (table, column, key table, key column).
+
+        The last two name the primary key that the column refers to, or the column itself if it is that key.
         """
         return [
             (pattern_of(row["table"]), row["column"], pattern_of(row["key_table"]), row["key"])

@@ -1,4 +1,4 @@
-"""One fault of an exploration: its kind, its text on the command line, and its installation."""
+"""One fault that exploration plans to inject: how it is written on the command line, parsed and installed."""
 
 from __future__ import annotations
 
@@ -35,17 +35,23 @@ SERVICE_KINDS: Final = tuple(
         if not (kind.explored_as in APPLICATION_KINDS or kind.is_retried or kind.changes_input)
     )
 )
-"""The faults that need a proxy or a declared service, or that only exploration can inject."""
+"""The kinds of fault that need more than a broker: a proxy, or control over the service under test.
+
+Those that only exploration can inject are included.
+"""
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
-"""The kinds that add unusual input, each with a description of that input."""
+"""The kinds of fault that add unusual input, such as tombstones, each with a description of that input."""
 
 PROGRESS_KINDS: Final = {
     kind.explored_as: ACTIONS[kind.variant_of[0]].explored_as
     for kind in _METHODS.values()
     if kind.changes_input and kind.variant_of
 }
-"""Maps each kind that checks only progress under unusual input to the kind that checks everything."""
+"""Maps each fault that checks only that the service keeps consuming to the one that also checks output.
+
+An example is `poison_progress` to `poison`.
+"""
 
 _QUALIFIER: Final = re.compile(
     r"(after|broker|from_record)=[0-9]{1,9}|fixture=\w+|(topic|group|input|target|only)=[^=]+"
@@ -67,9 +73,10 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
 
 
 def _names(given: str, own: str, is_pattern: bool) -> bool:
-    """Whether a filter in an acceptance matches a fault's filter.
+    """Whether a topic, group or server name in the user's `accept` list matches the name in a fault.
 
-    The acceptance's final `*` may be the one that ends a name with a random part.
+    With `is_pattern`, the entry's final `*` was removed. That `*` may have been the end of a name such as
+    `orders-*`, so the name matches without it too.
     """
     return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
 
@@ -86,7 +93,8 @@ class Fault:
         input: the topic whose records it withholds, if that is not `topic`.
         others: faults in the requests of other APIs, which share its run.
         from_record, target, only: more filters; see `FaultRule`.
-        is_compared: a replay also runs a baseline, although clients retry this fault.
+        is_compared: replaying this fault also runs the test without it, to compare the output, although
+            clients retry this fault.
     """
 
     fixture: str
@@ -131,12 +139,12 @@ class Fault:
 
     @property
     def needs_comparison(self) -> bool:
-        """Whether a replay of this fault needs a baseline run to be judged."""
+        """Whether judging a replay of this fault needs a run without the fault to compare with."""
         return self.is_compared or not self.spec.is_retried
 
     @property
     def counts_all_requests(self) -> bool:
-        """Whether the fault has no filter and hits one request.
+        """Whether this is a one-off fault that clients retry, with no topic or group filter.
 
         Test brokers of 0.5.0 support only such faults.
         """
@@ -223,8 +231,9 @@ class Fault:
         return fault
 
     def is_covered_by(self, accepted: str) -> bool:
-        """Whether a valid acceptance names this fault, or ends in `*` and matches in every part that it
-        specifies.
+        """Whether an entry of the user's `accept` list names this fault.
+
+        An entry that ends in `*` has to match only in the parts that it specifies.
         """
         other = Fault.parse(accepted.removesuffix("*"), is_pattern=True)
         if other.method in self.spec.variant_of:
@@ -255,7 +264,7 @@ class Fault:
 
     @property
     def _fields(self) -> dict[str, Any]:
-        """The fields of its `FaultRule`."""
+        """The keyword arguments for the `FaultRule` that injects this fault."""
         positional, named = self._call
         fields = {argument.name: argument.field for argument in self.spec.arguments}
         named |= zip(fields, positional, strict=False)

@@ -1,4 +1,4 @@
-"""Decides where to inject each kind of fault, from what happened in the baseline.
+"""Decides where to inject each kind of fault, from what happened in a run without a fault.
 
 A *site* is a topic, group or server that a fault can hit. Each function here yields one list of faults per
 site, with the one most likely to expose a bug first. `request_plan` places the faults that clients retry.
@@ -21,7 +21,7 @@ from barnabas.testing.kinds import ACTIONS
 
 _SHORT_HOLD: Final = ("2",)
 _LONG_HOLD: Final = ("6",)
-"""The argument for a delay that is longer than the default auto.commit.interval.ms."""
+"""The seconds of a delay that outlasts the default auto.commit.interval.ms, as a fault's arguments."""
 
 _PROMPT_MS: Final = 1_500
 _CLOSING_MS: Final = 500
@@ -40,7 +40,7 @@ class Reader(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sites:
-    """The topics, groups and servers at which the roles and the user's filters allow faults.
+    """The topics, consumer groups and servers at which exploration may inject faults.
 
     Attributes:
         other_written: changelogs, and the test's own topics if the user has named them.
@@ -63,16 +63,17 @@ Queues = Iterator[list[Fault]]
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """How exploration uses one kind of fault.
+    """Where exploration injects one kind of fault, and what it checks afterwards.
 
     Attributes:
-        place: yields the faults for each site, given the sites and a fault without arguments or filters.
+        place: yields a list of faults for each topic, group or server, given the candidates and a fault
+            without arguments or filters.
         description: the text for docs/reference/exploration.md.
         tests: the properties that must hold for a run to be safe.
-        aims_at: the causes that the fault looks for. Once one is found at a site, further faults of this kind
-            there are skipped.
+        aims_at: the bugs that the fault looks for, by label. Once one is found at a topic, group or server,
+            further faults of this kind there are skipped.
         redelivers: a run shows nothing unless records are delivered again.
-        checks: the properties that can give a finding.
+        checks: the properties whose violation is reported as a bug.
         fallback: the fault that takes its place if it could not be injected.
     """
 
@@ -211,7 +212,10 @@ def _rebalance_mid_batch(sites: Sites, fault: Fault) -> Queues:
 
 
 def _calls_of_first_record(account: Account) -> list[Event]:
-    """Return the last calls for the first record, the latest first. A transaction's commit is among them."""
+    """Return the service's last few database or HTTP calls for its first input record, latest first.
+
+    They include the COMMIT, if the service uses a database transaction.
+    """
     calls = list(account.effects)
     rows = sum(row.count for row in account.rows if row.deliveries)
     if account.consumed:
@@ -224,8 +228,9 @@ def _calls_of_first_record(account: Account) -> list[Event]:
 
 
 def _calls_around_first_output(base: Ledger, account: Account) -> list[Event]:
-    """Return the two calls before a service's first output, the latest first, and then the two calls after
-    it.
+    """Return the database or HTTP calls around the service's first output record.
+
+    The two calls before that record come first, in reverse order, and then the two calls after it.
     """
     first = min((batch.number for output in base.outputs for batch in output.effects), default=0)
     before = [call for call in account.effects if call.number < first]
@@ -237,10 +242,11 @@ def _at_call(fault: Fault, call: Event) -> Fault:
 
 
 def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fault]:
-    """Place a fault at the last calls before the first commit, and at the last calls of the first record.
+    """Return copies of a fault, aimed at the database or HTTP calls that are most likely to expose a bug.
 
-    Batch sizes vary between runs, so a request that never changes, such as COMMIT, is selected by its hash
-    instead of its position.
+    Those are the last calls before the first offset commit, and the last calls for the first record. Batch
+    sizes vary between runs, so a request that never changes, such as COMMIT, is selected by its hash instead
+    of its position.
     """
     if not account.groups:
         return [_at_call(fault, call) for call in _calls_around_first_output(sites.base, account)]
@@ -321,7 +327,7 @@ def _rebalance_held(sites: Sites, fault: Fault) -> Queues:
 def _at_inputs_of_service(sites: Sites, fault: Fault) -> Queues:
     """Place a fault at each input topic of the service.
 
-    Skip a topic whose consumer is undeclared and has no effects, since it may be the test itself.
+    Skip a topic whose consumer writes nothing and is not known to be the service, since it may be the test.
     """
     base = sites.base
     workers = {group for account in base.accounts for group in account.groups}
@@ -502,4 +508,4 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "add_gaps": Placement(_at_inputs, "Each input topic gets gaps in its offsets."),
     "add_partitions": Placement(_add_partitions, "Each input and output topic gets two more partitions."),
 }
-"""The placement of each fault, by the name of its method."""
+"""Where each fault is injected and what is checked afterwards, by the name of the fault's method."""

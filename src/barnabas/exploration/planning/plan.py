@@ -31,11 +31,11 @@ DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQ
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
 Place = tuple[tuple[str, str], ...]
-"""Where a gap is, as the qualifiers of its acceptance, such as `table=polls`."""
+"""Identifies something that exploration could not check, as (key, value) pairs such as ("table", "polls")."""
 
 
 def parse_kinds(text: str) -> tuple[str, ...]:
-    """Read a comma-separated list of kinds, `default` and `all`, or raise ValueError.
+    """Parse a comma-separated list of kinds of fault, `default` or `all`, or raise ValueError.
 
     A leading `!` excludes a kind. A list with only exclusions starts from the default kinds.
     """
@@ -84,7 +84,7 @@ class Scope:
 
     @property
     def is_explicit(self) -> bool:
-        """Whether the user has named where faults go.
+        """Whether the user has named the topics or clients that get faults.
 
         That overrides the guess about which clients are the test's.
         """
@@ -96,9 +96,10 @@ class Scope:
         )
 
     def spares(self, request: Event, base: History) -> bool:
-        """Whether a request is the test's own, and the user has not asked for faults in that.
+        """Whether a request should get no fault, because the test sent it and not the service.
 
-        If the roles are only inferred, only the test's writes of input are spared.
+        The user's topic and client filters override this. If the owners of the clients are only guessed, only
+        the test's writes of input are spared.
         """
         roles = roles_of(base, self.roles)
         if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):
@@ -129,7 +130,7 @@ class Plan:
         roles: describes which topics were taken for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
         source: where the roles came from; empty if some are only inferred.
-        gaps: what no run can judge, and why.
+        gaps: what no run can check, and why.
     """
 
     faults: list[Fault]
@@ -183,8 +184,9 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
 
 
 def _only(api: str, request: Event, roles: Roles) -> str | None:
-    """Return the `only` filter that keeps a fault away from the test's clients, or None if only they use the
-    API.
+    """Return the `only` filter that restricts a fault in an API to the service's requests.
+
+    Return None if only the test's own clients use that API.
     """
     if roles.has_listener:
         return DECLARED_SERVICE
@@ -276,7 +278,7 @@ def _role_lines(base: Ledger) -> Iterator[str]:
 
 
 def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
-    """Return notes on what the chosen kinds do not test."""
+    """Yield a note for each thing that the planned faults will not test, for the summary."""
     roles, history = base.roles, base.history
     if RebalanceMidBatch.explored_as in scope.kinds:
         rebalanced = {fault.group for fault in faults if fault.spec is RebalanceMidBatch}
@@ -315,8 +317,9 @@ def _gaps(base: Ledger, scope: Scope) -> Iterator[tuple[Place, str]]:
 
 
 def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[Place, str]]:
-    """Yield a gap if the topic or client filters match no request, so that a misspelt filter does not look
-    like a pass.
+    """Yield a warning for a topic or client filter that matches no request.
+
+    Otherwise a misspelt filter would look like a pass.
     """
     requests = [event for base in bases for event in base.of("request")]
     topics = {topic for event in requests for topic in event.topic.split()}
@@ -339,14 +342,14 @@ def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
 
 
 def gaps_of(bases: Sequence[History], scope: Scope) -> dict[Place, str]:
-    """Return the gaps that no run can close, each with its reason."""
+    """Return what no run can check, such as a table whose rows differ in every run, each with the reason."""
     complete = [base for base in bases if not base.of("truncated")]
     gaps = (gap for base in complete for gap in _gaps(base_ledger(base, scope.roles), scope))
     return dict([*gaps, *_idle_filters(complete, scope)])
 
 
 def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
-    """Plan an exploration: one fault of each kind, the most revealing first, before a second of any."""
+    """Choose the faults to try. Every kind of fault gets one run before any kind gets a second."""
     complete = [base for base in bases if not base.of("truncated")]
     requests = _request_faults(seen, complete, scope) if REQUESTS in scope.kinds else Plan([], [])
     ledgers = [base_ledger(base, scope.roles) for base in complete]

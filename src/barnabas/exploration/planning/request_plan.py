@@ -44,7 +44,7 @@ _TO_ANY_BROKER: Final = ("InitProducerId", "FindCoordinator")
 
 
 def unplanned(seen: Counts) -> list[str]:
-    """Name the requests at which `plan` places no fault, apart from those that set up a connection."""
+    """Name the APIs whose requests get no fault, apart from those that set up a connection."""
     return sorted(
         {
             f"{api} after the first" if api in _FAULTS else api
@@ -56,12 +56,15 @@ def unplanned(seen: Counts) -> list[str]:
 
 
 def plan(seen: Counts) -> list[Fault]:
-    """Return the faults to try, given request counts: on each API's first request, then its second, etc."""
+    """Return the faults to try, given the request counts by API.
+
+    The faults at each API's first request come first, then those at the second, and so on.
+    """
     return sorted(by_api(seen), key=lambda fault: fault.after)
 
 
 def by_api(seen: Counts) -> list[Fault]:
-    """Return the faults of `plan` by API and method, the most revealing first."""
+    """Return the faults to try, ordered by API and fault, with the likeliest to expose a bug first."""
     faults = [
         Fault(
             fixture,

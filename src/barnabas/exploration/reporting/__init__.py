@@ -1,1 +1,1 @@
-"""Turns verdicts into findings with advice, a summary and an HTML page."""
+"""Presents the results of an exploration: the bugs with advice, a summary and an HTML page."""

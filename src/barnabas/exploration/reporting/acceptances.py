@@ -1,7 +1,8 @@
-"""Parses and matches acceptances, with which a user allows a finding, a difference or a gap.
+"""Parses and matches acceptances: the entries of `accept`, with which a user allows a result of exploration.
 
-An example is `changed,table=payments,column=attempts`. An acceptance covers every result that has its label
-and matches all its qualifiers.
+The result may be a bug (a *finding*), a difference in output, or something that could not be checked (a
+*gap*). In `changed,table=payments,column=attempts`, the first word is the label and the rest are qualifiers.
+An acceptance covers every result that has its label and matches all its qualifiers.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _REPEATS: Final = (How.REPEATED, How.REPLAYED)
 _VALID_INPUT: Final = ("aborted", "gaps", "partitions")
-"""The kinds that only add valid input.
+"""The kinds of fault that only add valid input.
 
-Nothing fails under them, so an acceptance meant for failures does not cover them.
+Nothing fails under them, so an `accept` entry that is meant for failures does not cover them.
 """
 
 _QUALIFIERS: Final = {
@@ -54,7 +55,10 @@ class Name(NamedTuple):
 
 
 def parse_acceptance(text: str) -> Name | None:
-    """Read an acceptance with qualifiers. Return None for a bare cause or a fault, or raise ValueError."""
+    """Parse an `accept` entry such as `repeated,topic=invoices`, or raise ValueError.
+
+    Return None if the entry is only a bug's label, such as `lost`, or names a fault.
+    """
     label, *qualifiers = text.split(",")
     if label not in _QUALIFIERS or text in CAUSES:
         return None
@@ -87,9 +91,9 @@ def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
 
 
 def difference_name(fault: Fault, difference: Difference) -> Name:
-    """Return the `Name` of a difference.
+    """Return the `accept` entry that allows a difference in output, such as `repeated,topic=invoices`.
 
-    If the fault added input, the name includes its kind, so that it is accepted separately.
+    If the fault added input, the entry includes the kind of fault, so that it is accepted separately.
     """
     has_other_input = fault.spec.changes_input or may_be_a_limit(fault, difference)
     return Name.of(
@@ -102,7 +106,7 @@ def difference_name(fault: Fault, difference: Difference) -> Name:
 
 
 def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
-    """Whether a valid acceptance, in any of its forms, covers a difference."""
+    """Whether the `accept` entry `text` allows a difference in output that a fault caused."""
     if acceptance := parse_acceptance(text):
         own = {**dict(difference_name(fault, difference).qualifiers), "kind": fault.kind}
         is_for_kind = "kind" in dict(acceptance.qualifiers) or acceptance.label == _ANY_DIFFERENCE
@@ -116,9 +120,9 @@ def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
 
 
 def finding_name(fault: Fault, verdict: Verdict) -> Name:
-    """Return the `Name` of a finding: its cause, and its table or topic.
+    """Return the `accept` entry that allows a bug, such as `lost,topic=invoices`.
 
-    A finding about a group uses the group's input topic.
+    A bug in a consumer group is named by the group's input topic.
     """
     topic = ""
     if not verdict.table and verdict.cause != "failure":  # the subject of that is an API
@@ -131,7 +135,7 @@ def finding_name(fault: Fault, verdict: Verdict) -> Name:
 
 
 def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
-    """Whether a cause with qualifiers covers a finding.
+    """Whether an `accept` entry such as `lost,topic=invoices` allows a bug that was found.
 
     `early_commit` and `commit_ahead` cover each other, because timing decides which is reported.
     """
@@ -142,8 +146,9 @@ def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
 
 
 def is_wider(text: str, covered: Name) -> bool:
-    """Whether an acceptance is broader than a result needs: it covers other places too, or any kind of
-    difference.
+    """Whether an `accept` entry is broader than needed to allow one result.
+
+    It is if it covers other topics or tables too, or any kind of difference.
     """
     places = {pair for pair in covered.qualifiers if pair[0] in ("topic", "table", "column", "target")}
     if acceptance := parse_acceptance(text):
@@ -152,25 +157,29 @@ def is_wider(text: str, covered: Name) -> bool:
 
 
 def gap_name(fault: Fault) -> Name:
-    """Return the `Name` of the gap for a fault's kind and target.
+    """Return the `accept` entry that allows a kind of fault to stay unchecked at one topic, group or server.
 
-    Faults of the kind `requests` have no target.
+    An example is `unjudged,kind=crash,target=billing`. Faults of the kind `requests` have no target.
     """
     target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
     return Name.of(UNJUDGED, kind=fault.kind, target=target)
 
 
 def run_name(fault: Fault) -> Name:
-    """Return the `Name` of the gap for a single fault.
+    """Return the `accept` entry that allows one fault to stay unchecked, when its run could not be judged.
 
-    It omits the fault's position, which varies between runs.
+    An example is `unjudged,kind=requests,fault=drop_response:Produce`. It omits which request the fault hit,
+    because that varies between runs.
     """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return Name(UNJUDGED, (*gap_name(fault).qualifiers, ("fault", ":".join([fault.method, *api]))))
 
 
 def covers_gap(text: str, gap: Name) -> bool:
-    """Whether an acceptance covers a gap. `differs` also covers a table or topic that cannot be compared."""
+    """Whether the `accept` entry `text` allows `gap`, which is something that exploration could not check.
+
+    A `differs` entry also covers a table or topic that cannot be compared.
+    """
     acceptance, own = parse_acceptance(text), dict(gap.qualifiers)
     labels = (UNJUDGED,) if "kind" in own else (UNJUDGED, _ANY_DIFFERENCE)
     return acceptance is not None and acceptance.label in labels and _agrees(acceptance, own)

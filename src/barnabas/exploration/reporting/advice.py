@@ -1,4 +1,4 @@
-"""What a finding tells its reader: what was expected, and a fix if the evidence shows the cause.
+"""The advice printed with each bug: what was expected, and a fix if the evidence shows the cause.
 
 Wrong advice is worse than none. Many different bugs cause missing or repeated output, so that evidence alone
 gets no fix.
@@ -43,7 +43,7 @@ CAUSES: Final = {
     "poison": "The service gets past a record that it cannot decode, and processes the others.",
     "partitions": "The result is the same if the topic has more partitions.",
 }
-"""Each cause, with what a correct service does instead."""
+"""The label of each kind of bug, with what a correct service does instead."""
 
 _FIXES: Final = {
     "uncommitted": "Commit the offset of each partition in a batch, not only that of its last record.",
@@ -56,7 +56,7 @@ _FIXES: Final = {
     "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
     "read_uncommitted": "Set isolation.level=read_committed.",
 }
-"""The fix for each cause whose evidence shows the mistake directly."""
+"""The suggested fix for each kind of bug whose evidence shows the mistake directly."""
 
 _AT_THE_RECORD: Final = {
     "tombstones": "Handle a null value before decoding it.",
@@ -80,7 +80,7 @@ _NO_FIX: Final = (
 
 
 class _Library(NamedTuple):
-    """How a client library waits for a send, commits by hand, and begins at the first record."""
+    """Advice for one client library: how to await a send, commit manually, and read from the start."""
 
     name: str
     wait: str
@@ -200,7 +200,7 @@ def _library(verdict: Verdict, history: History) -> _Library | None:
 
 
 def fix(verdict: Verdict) -> str:
-    """Return what the user should change, or nothing unless the evidence shows the cause."""
+    """Return what the user should change to fix a bug, or "" if the evidence does not show the cause."""
     if verdict.advice or not verdict.histories:
         return verdict.advice
     cause, history = verdict.cause, verdict.histories[0]
@@ -224,7 +224,7 @@ def fix(verdict: Verdict) -> str:
 
 
 def guidance(verdict: Verdict) -> list[tuple[str, str]]:
-    """Return what was expected and what to do next, each with its label."""
+    """Return the (heading, text) pairs to print for a bug: "Expected", and then "Fix" or "Next"."""
     expected = "Expected", CAUSES[verdict.cause]
     if text := fix(verdict):
         return [expected, ("Fix", text)]
@@ -232,7 +232,7 @@ def guidance(verdict: Verdict) -> list[tuple[str, str]]:
 
 
 def assumption(verdict: Verdict) -> str:
-    """Return the assumption behind a finding, if a correct design might not meet it."""
+    """Return a caveat for a reported loss, if a correct design such as an outbox could look the same."""
     if not (verdict.link and verdict.cause in ("early_commit", "lost")):
         return ""
     if verdict.cause == "lost" and verdict.table:

@@ -62,12 +62,12 @@ _BY_KIND: Final = {
 
 
 def text_of(kind: str) -> FaultText:
-    """Return the description of a kind of fault, or a generic one for a pattern or a kind without its own."""
+    """Return the description of a kind of fault, or a generic one if `kind` is unknown or a pattern."""
     return _BY_KIND.get(kind, FaultText("after a failure", f"injected the fault {kind}"))
 
 
 def action_of(fault: Fault) -> str:
-    """Say what Barnabas did in a run."""
+    """Return a sentence that describes the injected fault, for a report."""
     if not fault.is_injected:
         return "None. The service does this in an ordinary run."
     return f"Barnabas {text_of(fault.kind).action}."

@@ -81,7 +81,10 @@ class Outcome:
 
     @property
     def ending(self) -> str:
-        """The failure in brackets, with the last lines of its output if the failure is only an exit code."""
+        """The suffix of a failed run's result line: the failure in parentheses, or "" if the run passed.
+
+        If the failure is only an exit code, the last lines of output follow it.
+        """
         if self.failure is None:
             return ""
         lines = [one for one in self.details.splitlines() if one.strip()]
@@ -91,7 +94,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Findings:
-    """The result of a search for faults that break a test.
+    """The result of a search for faults that break a test. A *finding* is a bug with evidence from a run.
 
     Attributes:
         tried: how many faults hit a request.
@@ -102,9 +105,9 @@ class Findings:
         is_repeatable: False if the search stopped because the test failed without a fault.
         known: the faults with an accepted finding. They are not in `broken`.
         unreached: the faults that hit no request.
-        verdicts: the verdict of each fault in `broken`.
+        verdicts: the violation that each fault in `broken` exposed.
         safe: the faults whose run is shown to be safe.
-        used: the acceptances that covered a finding.
+        used: the user's `accept` entries that covered a finding.
         runs: how often the test ran, with the runs that confirm a finding.
         unjudged: the faults with neither a finding nor a safe run, each with the reason.
         repeats: the faults that were skipped, because the cause that they look for was already confirmed.
@@ -118,7 +121,7 @@ class Findings:
         exits: how the service ended by itself, in each run in which it did.
         stop_reason: why the search stopped, if `is_repeatable` is False.
         baselines: the runs without a fault, including what any run without input has shown.
-        covered: each acceptance in `used`, with each finding that it covered.
+        covered: each entry in `used`, with each finding that it covered.
     """
 
     tried: int = 0
@@ -152,7 +155,7 @@ class Findings:
         return [*self.safe, *differing, *self.broken, *self.known, *self.repeats]
 
     def unneeded(self, accepted: Sequence[str]) -> list[str]:
-        """Return the acceptances that cover no finding."""
+        """Return the entries of the user's `accept` list that match no bug that was found."""
         return [
             text
             for text in accepted
@@ -161,7 +164,7 @@ class Findings:
         ]
 
     def by_cause(self) -> list[list[Fault]]:
-        """Return the faults in `broken`, in one list for each cause and subject."""
+        """Group the faults that exposed a bug, with one list for each distinct bug."""
         groups: dict[tuple[str, str], list[Fault]] = {}
         for fault, verdict in self.verdicts.items():
             groups.setdefault((verdict.cause, verdict.subject), []).append(fault)
@@ -176,9 +179,9 @@ def _is_fault(acceptance: str) -> bool:
 
 
 def check_acceptance(text: str) -> str:
-    """Validate an acceptance and return its text, or raise ValueError.
+    """Validate an entry of the user's `accept` list and return it, or raise ValueError.
 
-    It may name a cause, a fault, a fault ending in `*`, a difference or a gap.
+    It may name a kind of bug, a fault, a fault ending in `*`, a difference, or something left unchecked.
     """
     if _is_fault(text):
         fault = Fault.parse(text.removesuffix("*"), is_pattern=True)
@@ -188,8 +191,10 @@ def check_acceptance(text: str) -> str:
 
 
 def accepted_as(verdict: Verdict) -> list[str]:
-    """Return the causes that a user can accept to cover a verdict: its own, and those that the same harm gets
-    with less evidence.
+    """Return the labels that allow a violation when they are in the user's `accept` list.
+
+    They include more general labels that the same bug gets with less evidence, such as `duplicates` for
+    `resent`.
     """
     cause, kinds = verdict.cause, [event.kind for event in verdict.events]
     causes = [cause, *_WIDER_CAUSES.get(cause, ())]
@@ -209,13 +214,14 @@ def accepted_as(verdict: Verdict) -> list[str]:
 
 
 def parts_of(verdict: Verdict) -> list[Verdict]:
-    """Return a verdict and all that are merged into it."""
+    """Return a violation and, recursively, the other violations that it explains and was merged with."""
     return [verdict, *(part for other in verdict.merged for part in parts_of(other))]
 
 
 def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
-    """Return each part of a finding by its `Name`, so that one table's acceptance does not cover another
-    table.
+    """Split a bug into its merged violations, keyed by the `accept` entry that allows each.
+
+    Accepting the bug for one table then does not accept it for another.
     """
     # While all its output is refused, even an outbox has none.
     is_refused = fault.is_lasting and not any(run.of("lifted") for run in verdict.histories)
@@ -231,8 +237,9 @@ def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
 def apply_acceptances(
     accepted: Sequence[str], fault: Fault, verdict: Verdict
 ) -> tuple[list[tuple[str, Name]], Verdict | None]:
-    """Return each acceptance paired with the parts of a finding that it covers, and the
-    rest of the finding.
+    """Match the user's `accept` entries against the violations that make up one bug.
+
+    Return each (entry, name of a violation that it allows), and what remains unaccepted, or None.
     """
     whole, uses, rest = _covering_all(accepted, fault, verdict), list[tuple[str, Name]](), []
     for name, part in named_parts(fault, verdict).items():
@@ -250,14 +257,15 @@ def apply_acceptances(
 
 
 def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the acceptances that together cover all of a finding, or none if a part remains."""
+    """Return the `accept` entries that together allow a whole bug, or none if a part is not allowed."""
     uses, rest = apply_acceptances(accepted, fault, verdict)
     return set() if rest else {text for text, _ in uses}
 
 
 def _covering_all(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the acceptances that cover a finding in any table or topic: causes without qualifiers, and
-    faults.
+    """Return the `accept` entries that allow a bug in any table or topic.
+
+    Those are bare labels such as `lost`, and entries that name a fault.
     """
     causes = accepted_as(verdict)
     faults = [fault]
@@ -293,7 +301,7 @@ def headline(verdict: Verdict, outcome: Outcome) -> str:
 
 
 def uncompared(*, has_failed: bool) -> str:
-    """Return the result of a replay that has no baseline to compare with."""
+    """Return the message for a replayed fault that has no run without the fault to be compared with."""
     result = "failed" if has_failed else "passed"
     return f"the test {result} with the fault; add ,compare=yes to judge its outcome"
 
@@ -322,7 +330,7 @@ def _history_lines(events: Sequence[Event]) -> list[str]:
 
 
 def explain(verdict: Verdict, outcome: Outcome) -> str:
-    """Return a finding in full: the harm, the evidence, what to do, and the test's own failure."""
+    """Return the full report of a bug: the harm, the evidence, what to do, and the test's own failure."""
     lines = []
     if verdict.sentence:
         lines += [f"  {headline(verdict, outcome)}", f"  {printable(verdict.sentence)}"]

@@ -26,12 +26,12 @@ OVER_BUDGET: Final = "its faults exceed the budget"
 
 @dataclass(slots=True)
 class Item:
-    """A difference or a gap, as the summary lists it.
+    """One entry of the summary: a difference in output, or a *gap* (something that could not be checked).
 
     Attributes:
         faults: the faults whose runs show it.
         roles: the role options that would remove the doubt.
-        may_be_a_limit: it may only mean that the marked copies exhausted something, such as a stock.
+        may_be_a_limit: it may only mean that the added input records exhausted something, such as a stock.
         is_acceptable: False for a gap of an exploration that judged no run.
     """
 
@@ -53,14 +53,16 @@ class Item:
 
 
 class Gate:
-    """The differences and gaps of one exploration, matched against the user's acceptances.
+    """Decides whether an exploration passes, by matching its results against the user's `accept` list.
+
+    Besides bugs, the results are differences in output, and *gaps*: things that could not be checked.
 
     Attributes:
         gaps: each kind of fault and target without a judged run, each other fault that was not judged, and
             what no run can judge. A harmless fault is no gap if others of its kind tested the same
             properties.
-        used: the acceptances that cover a difference or a gap.
-        covered: each of those acceptances, paired with what it covers.
+        used: the `accept` entries that cover a difference or a gap.
+        covered: each of those entries, paired with what it covers.
     """
 
     def __init__(self, findings: Findings, plan: Plan, accepted: Sequence[str]) -> None:
@@ -72,9 +74,9 @@ class Gate:
 
     @property
     def _has_judged_run(self) -> bool:
-        """Whether any run with an injected fault was judged.
+        """Whether any run with an injected fault gave a definite result.
 
-        Findings in the baseline and skipped faults do not count.
+        Bugs that show without a fault, and faults that were skipped, do not count.
         """
         findings = self._findings
         return any(fault.is_injected and fault not in findings.repeats for fault in findings.judged)

@@ -1,4 +1,4 @@
-"""The acceptances that a summary offers: what each allows in production, and how to avoid needing it."""
+"""Suggests entries for the user's `accept` list, with what each allows in production and how to avoid it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from barnabas.exploration.reporting.findings import printable
 from barnabas.exploration.reporting.gate import OVER_BUDGET
 
 BY_DESIGN: Final = ("duplicates", "replayed", "early_commit")
-"""The causes that a correct design can produce. The summary offers no acceptance for any other cause."""
+"""The reported bugs that a correct design can also show. Only these get a suggested `accept` entry."""
 
 _HELD_BACK: Final = ("missing", "uncertain", "early_commit", "replayed")
 _MEANINGS: Final = {
@@ -73,11 +73,11 @@ _REMEDIES: Final = {
     "check in your code that each commit follows its write, and accept this gap",
     "this filter": "Correct the filter",
 }
-"""Advice on how to close a gap, by a substring of the gap's reason."""
+"""Advice on how to make an unchecked case checkable, by a substring of the reason why it was not checked."""
 
 
 def gap_subject(name: Name) -> str:
-    """Say in words what a gap leaves unchecked."""
+    """Describe what exploration could not check, as in "the table polls", given the `accept` entry for it."""
     given = dict(name.qualifiers)
     if "kind" in given:
         fault = given.get("fault", given["kind"])
@@ -87,7 +87,10 @@ def gap_subject(name: Name) -> str:
 
 
 def with_remedy(reason: str, name: Name | None = None) -> tuple[str, str]:
-    """Return the reason for a gap, and how to close it. Some reasons end with their own advice."""
+    """Return why something could not be checked, and advice on how to make it checkable.
+
+    If no advice is listed for the reason, any text after the reason's first sentence is the advice.
+    """
     for part, remedy in _REMEDIES.items():
         if part in reason:
             return reason, remedy.format_map(
@@ -98,7 +101,7 @@ def with_remedy(reason: str, name: Name | None = None) -> tuple[str, str]:
 
 
 def meaning(name: Name) -> str:
-    """Say what an acceptance allows in production."""
+    """Return a sentence that says what an `accept` entry allows to happen in production."""
     if name.label == UNJUDGED:
         return printable(f"Nothing checks {gap_subject(name)}, so a bug there can reach production.")
     given = dict(name.qualifiers)
@@ -116,9 +119,9 @@ def meaning(name: Name) -> str:
 
 
 def block(offered: Iterable[str], file: Path | None, present: Sequence[str]) -> str:
-    """Return the existing and the offered acceptances as TOML.
+    """Return a TOML `accept` list for the user to paste, with the existing entries and the suggested ones.
 
-    An offered one that allows a loss or a replay is commented out.
+    A suggested entry is commented out if it allows data loss or the repetition of finished work.
     """
     if not (new := [text for text in dict.fromkeys(offered) if text not in present]):
         return ""

@@ -28,9 +28,9 @@ _WITH_FINDINGS: Final = '<article class="with-findings">'
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One finding on the page.
+    """One bug, as the HTML report shows it.
 
-    `timelines` shows the run with the fault and the baseline, if there is a history.
+    `timelines` shows the runs with and without the fault, if their events were recorded.
     """
 
     cause: str
@@ -61,7 +61,7 @@ class Section:
 
 
 def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
-    """Return each cause as the page shows it."""
+    """Return an entry of the HTML report for each distinct bug."""
     result = []
     for fault, *others in findings.by_cause():
         verdict, outcome = findings.verdicts[fault], findings.broken[fault]
@@ -108,7 +108,7 @@ def prepare(file: str) -> Path:
 
 
 def write(path: Path, sections: Sequence[str]) -> None:
-    """Write the page, given the `html` of each section. Those with findings come first."""
+    """Write the HTML report, given the `html` of each test's section. Tests that exposed bugs come first."""
     sections = sorted(sections, key=lambda html: not html.startswith(_WITH_FINDINGS))
     environment = _environment()
     assert environment.loader

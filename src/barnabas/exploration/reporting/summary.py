@@ -50,7 +50,7 @@ def _some(faults: Sequence[Fault]) -> str:
 
 
 def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
-    """Name the requests and the kinds of faults that are not explored in any test."""
+    """Return summary lines that name the APIs and the kinds of fault that were not explored in any test."""
     lines = []
     if unplanned:
         lines.append(f"not explored: requests that get no faults: {', '.join(unplanned)}")
@@ -65,8 +65,8 @@ class Summary:
 
     Attributes:
         option: how the user writes an option, with `{}` for its name.
-        role_option: what the user writes before a role.
-        accept_option: what the user writes before an acceptance.
+        role_option: the command-line prefix for a ROLE=PATTERN option.
+        accept_option: the command-line prefix for an `accept` entry.
         run_lines: the result of each fault.
         mode: says whether it is strict, and names its configuration file.
     """
@@ -108,7 +108,7 @@ class Summary:
         return gaps(self.scope, self.unplanned, self.option)
 
     def explanations(self, replay: Callable[[Fault], str]) -> list[str]:
-        """Return each cause in full."""
+        """Return the full report of each distinct bug, with the command that reproduces it."""
         lines = ["These faults break the test:"] if self.findings.broken else []
         for fault, *others in self.findings.by_cause():
             outcome = self.findings.broken[fault]
@@ -130,14 +130,14 @@ class Summary:
         return "\n".join(lines)
 
     def results(self, replay: Callable[[Fault], str]) -> list[str]:
-        """List the findings, the differences and the gaps."""
+        """Return summary lines for the bugs, the differences in output, and what could not be checked."""
         items = (*self.gate.differences, *self.gate.gaps)
         lines = [f"accepted: {fault.option}" for fault in self.findings.known]
         lines += (printable(f"accepted: {item.name}") for item in items if item.is_accepted)
         return [*lines, *self._finding_lines(replay), *self._open_items(replay)]
 
     def lines(self, replay: Callable[[Fault], str]) -> list[str]:
-        """Return the whole summary of a test that is reported by itself."""
+        """Return the whole summary of a test that is reported by itself, including the totals."""
         lines = [*filter(None, [self.mode]), *self.notes(self.accepted), *self.gaps(), *self.results(replay)]
         lines += [*table_lines([self.tally]), totals(self.findings)]
         if self.why_it_fails:
@@ -146,8 +146,9 @@ class Summary:
 
     @property
     def offered(self) -> list[str]:
-        """The acceptances to offer for results that are not yet accepted, except findings that no correct
-        design produces.
+        """The `accept` entries to suggest for results that the user has not yet accepted.
+
+        None is suggested for a bug that no correct design produces.
         """
         names = [name for fault in self.findings.broken for name in self._offered_for(fault)]
         names += (item.name for item in (*self.gate.differences, *self.gate.gaps) if item.is_offered)
@@ -158,9 +159,9 @@ class Summary:
         return block(self.offered, self.file, self.accepted_in_file)
 
     def _offered_for(self, fault: Fault) -> list[Name]:
-        """Return the acceptances to offer for a fault's finding.
+        """Return the `accept` entries to suggest for the bug that a fault exposed.
 
-        None is offered if a failed test confirmed it, since the test shows that it is unintended.
+        None is suggested if the test failed because of the bug, since that shows that it is unintended.
         """
         parts = named_parts(fault, self.findings.verdicts[fault])
         return [
@@ -170,8 +171,9 @@ class Summary:
         ]
 
     def _finding_lines(self, replay: Callable[[Fault], str]) -> list[str]:
-        """Describe a finding with a line for each kind of fault and table, because one cause can come from
-        several bugs.
+        """Return the summary lines for the bugs that were found.
+
+        Each kind of fault and each table gets its own entry, because one symptom can come from several bugs.
         """
         lines, shown, offered = [], set[tuple[str, ...]](), set[Name]()
         for fault in (fault for faults in self.findings.by_cause() for fault in faults):
@@ -245,7 +247,9 @@ class Summary:
         return [*lines, printable(f"  To close it: {remedy}.")]
 
     def notes(self, accepted: Sequence[str]) -> list[str]:
-        """Describe the roles, what held, the runs that were not judged, and what got no fault."""
+        """Return the summary's notes: which topics and groups were taken to be the service's, which
+        guarantees held, which runs could not be judged, and what got no fault.
+        """
         findings, lines = self.findings, list(self.plan.roles)
         if lines:
             source = f"come from {self.plan.source}" if self.plan.source else "are inferred"

@@ -12,7 +12,7 @@ from barnabas.exploration.reporting.findings import Findings
 RESULTS: Final = ("safe", "partly safe", "differs", "broke", "not judged", "not run")
 
 Tally = dict[str, list[int]]
-"""For each kind, how many faults have each of the RESULTS.
+"""For each kind of fault, how many faults have each of the RESULTS.
 
 It is plain JSON, so that processes can exchange it.
 """
@@ -35,7 +35,10 @@ def _sums(rows: Sequence[Sequence[int]]) -> list[int]:
 
 
 def table_rows(tallies: Iterable[Tally]) -> list[list[str]]:
-    """Return a heading, a row for each kind and a total, or nothing if no fault was planned."""
+    """Return the results table: a heading, a row per kind of fault, and a total.
+
+    It is empty if no fault was planned.
+    """
     tallies = list(tallies)
     rows = {kind: _sums([tally[kind] for tally in tallies if kind in tally]) for kind in KINDS}
     rows = {kind: counts for kind, counts in rows.items() if counts}

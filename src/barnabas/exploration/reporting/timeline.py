@@ -1,4 +1,4 @@
-"""Lays out the histories of a finding in three lanes: input, effects and commits."""
+"""Lays out the events that show a bug as a timeline with three columns: input, output and offset commits."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _LAYOUT: Final[dict[str, tuple[int | None, str, str]]] = {
     "stalled": (None, "bad", "The service still has lag"),
     "still working": (None, "bad", "The service still has lag"),
 }
-"""The lane, tone and text of each kind of event that is shown."""
+"""The timeline column, CSS class and text of each kind of event that is shown."""
 
 _MARKS: Final = {
     "lost": "lost",
@@ -61,7 +61,7 @@ _WRONG_COMMITS: Final = {
     "last_offset": "wrong: one too low",
     "bypassed_transaction": "wrong: outside the transaction",
 }
-"""The causes whose mistake is a commit, each with the label that the timeline puts on that commit."""
+"""The kinds of bug that are a wrong offset commit, each with the timeline's label for that commit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class Row:
         lane: the column of the timeline. None spans all lanes.
         tone: a CSS class of the console.
         actor: its group or client id.
-        mark: a label for an event that has the finding's record, or a repeated record.
+        mark: a label for an event that involves the record that shows the bug, or a repeated record.
     """
 
     text: str
@@ -86,9 +86,7 @@ class Row:
 
 
 def timelines(verdict: Verdict) -> list[list[Row]]:
-    """Return the timelines of the run with the fault and of the baseline, or nothing if there are no
-    histories.
-    """
+    """Return the timelines of the runs with and without the fault; none if no events were recorded."""
     if not verdict.histories:
         return []
     run, base = verdict.histories

@@ -1,1 +1,1 @@
-"""Reruns a test with one fault after another, and waits in each run until the service has settled."""
+"""Reruns a test with one fault after another, and waits in each run until the service is done."""

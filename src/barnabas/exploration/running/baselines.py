@@ -16,8 +16,9 @@ from barnabas.exploration.running.expectation import Expectation, why_unread, wi
 _TRIES: Final = 3
 _GLANCE_S: Final = 3
 _SEARCH_S: Final = 20
-"""How long readings may delay a test's body: `_GLANCE_S` normally, and `_SEARCH_S` if the test seems to
-delete rows.
+"""How long snapshots of the service's tables may delay a test's body in total.
+
+The limit is `_GLANCE_S` normally, and `_SEARCH_S` if the test seems to delete rows.
 """
 
 
@@ -54,10 +55,10 @@ def baselines_of(
     *,
     is_strict: bool = False,
 ) -> tuple[list[History], Expectation]:
-    """Return the baseline histories, and what the reruns should expect. Raises NoBaselineError.
+    """Return the histories of the runs without a fault, and what later runs should wait for.
 
-    A second baseline shows which values vary. If the outcome is entirely in Kafka, only a strict exploration
-    runs one.
+    A second such run shows which values vary. If the service writes only to Kafka, that run is made only with
+    `is_strict`. Raises NoBaselineError.
     """
     test_tables = [pattern for role, pattern in given if role == TEST_TABLE]
     if _problem(first) or test_tables:  # the first run has recorded those too

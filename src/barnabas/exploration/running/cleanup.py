@@ -1,7 +1,7 @@
-"""Keeps the outcome of a test that empties its tables before its body ends.
+"""Preserves the rows that the service wrote, for a test that empties its tables before its body ends.
 
 The tables are also read while the body runs, after each step of the service. If the test then empties a
-table, the last of those readings is used instead, provided that the service had settled by then.
+table, the last of those snapshots is used instead, provided that the service had finished by then.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from barnabas.testing.outcome.tables import UnreadableError
 
 _COMMIT_WAIT_S: Final = 1
 _CLEANUP_MS: Final = 1_000
-"""A reading at least this long before the end of the test's body is assumed to precede the test's cleanup."""
+"""A snapshot taken at least this long before the end of the test's body is assumed to precede its cleanup."""
 
 
 def _has_written(readings: Readings, reading: Reading, table: Table) -> bool:
@@ -50,7 +50,7 @@ def emptied_tables(history: History, given: GivenRoles) -> Iterator[Table]:
 
 
 def _delivered(events: Sequence[Event]) -> dict[str, int]:
-    """Count the delivered records of each topic that has commits, which leaves out the test's own reading."""
+    """Count the delivered records by topic. Topics without commits are left out, as the test's own."""
     history = History(events)
     return {commit.topic: history.end.received[commit.topic] for commit in history.end.commits}
 
@@ -61,7 +61,7 @@ def _is_committed(events: Sequence[Event]) -> bool:
 
 
 class EarlyReadings:
-    """The readings of one run during its test's body."""
+    """Snapshots the service's tables while the test's body runs, in case the test then empties them."""
 
     def __init__(self, stage: Stage, emptied: Sequence[Sequence[str]], delay_s: float) -> None:
         self._stage, self._emptied = stage, [(observer, table) for observer, table in emptied]
@@ -73,9 +73,9 @@ class EarlyReadings:
         stage.observers.allow_early_readings(delay_s)
 
     def follow(self) -> None:
-        """Read the outcome after each commit and output, until the test's body ends.
+        """Snapshot the service's tables after each commit and stored batch, until the test's body ends.
 
-        A proxy triggers its own reading after each call.
+        A proxy triggers its own snapshot after each call.
         """
         stage, count = self._stage, 0
         while not (self._has_body_ended.wait(0.01) or stage.is_over.is_set()):
@@ -83,8 +83,9 @@ class EarlyReadings:
                 stage.observers.read("working")
 
     def read_when_settled(self) -> None:
-        """If the service has made no visible work call, wait briefly for its commit and then read the
-        outcome.
+        """Wait briefly for the service's offset commit, and then snapshot its tables.
+
+        This is skipped if the service's database calls are visible, since each of those triggers a snapshot.
         """
         stage = self._stage
         if stage.observers.all and stage.of("delivered") and not _work(stage.events):
@@ -93,7 +94,7 @@ class EarlyReadings:
             )
 
     def end(self, *, has_more_input: bool) -> None:
-        """After the test's body, add the rows that the test deleted to every further reading."""
+        """After the test's body, add the rows that the test deleted to every later table snapshot."""
         stage, self._may_change = self._stage, has_more_input
         self._has_body_ended.set()
         stage.observers.allow_early_readings(0)

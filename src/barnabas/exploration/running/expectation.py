@@ -1,4 +1,4 @@
-"""Learns from the baselines what a rerun must wait for before its service counts as done."""
+"""Learns from the runs without a fault what a rerun must wait for before the service counts as done."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ from barnabas.testing.name_patterns import pattern_of
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
-    """What a rerun should wait for and record, learned from the baselines. It never decides a verdict.
+    """What a rerun should wait for and record, learned from the runs without a fault.
+
+    It is never used to judge a run.
 
     Attributes:
         lagging: the patterns of the groups that always keep some lag, such as one that never commits.
         outcomes: the expected tables for each broker of the test or command.
-        has_input: False if the service reads no topic. `sent` is then the number of records that it writes in
-            the baseline.
-        early_readings_s: how long readings of the outcome may delay the test's body.
+        has_input: False if the service reads no topic. `sent` is then the number of records that it writes
+            without a fault.
+        early_readings_s: how long snapshots of the service's tables may delay the test's body.
         emptied: each observer and table that the test empties before its body ends.
         written: the most records that the clients of one broker stored.
         test_tables: the patterns of the tables that the user says are the test's own.
@@ -57,7 +59,7 @@ class Expectation:
 
 
 def why_unread(history: History) -> str:
-    """Return the reason why a run's observers gave no outcome, if that happened."""
+    """Return why the service's tables or HTTP requests could not be read in a run, or "" if they could."""
     readings = history.readings
     if readings.sources and not readings.final:
         return "the run ended before its outcome was read"
@@ -70,7 +72,7 @@ def _has_outcome(history: History) -> bool:
 
 
 def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> list[History]:
-    """Return the baselines, each with a second fault-free history of the same test attached."""
+    """Attach to each fault-free history a second one of the same test, to show what varies by run."""
     unpaired = sorted(filter(_has_outcome, others), key=lambda history: history.events[0].time_ms)
     paired = {}
     for base in sorted(filter(_has_outcome, baselines), key=lambda history: history.events[0].time_ms):
@@ -85,7 +87,7 @@ def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> lis
 
 
 def with_starved(base: History, starved: Sequence[History]) -> History:
-    """Return a baseline with the outcome of a run without input attached."""
+    """Return a copy of a fault-free history that also knows what the service writes when it gets no input."""
     result = History(base.recorded, base.fixture)
     result.repeats = base.repeats
     result.starved = [

@@ -1,8 +1,8 @@
-"""Runs a test with its faults, and confirms each new finding before it reports it.
+"""Runs a test with each planned fault, and confirms each new bug with a second run before reporting it.
 
 Three shortcuts save time. Faults in the requests of different APIs share a run, and run separately only if
-that run shows a problem. Once a cause is confirmed, the faults that look for it are skipped. A rerun ends
-early if it goes idle with a result that an earlier run kept until its end.
+that run shows a problem. Once a bug is confirmed, the faults that look for it are skipped. A rerun that goes
+idle is ended early if an earlier, complete run already had the same result.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ IsCertain = Callable[[Sequence[History]], bool]
 """A function that takes the histories of an idle run, and returns whether the run may be ended early."""
 
 _SHARED_FAILURES_MAX: Final = 2
-"""Sharing runs stops after this many of them showed a problem that no single fault reproduced."""
+"""Faults stop sharing runs once this many shared runs showed a problem that no single fault reproduced."""
 
 _OF_A_REPEAT: Final = (
     "duplicates",
@@ -65,7 +65,7 @@ _CHANCES_MAX: Final = 3
 _STAYED_AWAY_MS: Final = 5_000
 
 _REQUEST_RUNS_MIN: Final = 5
-"""The least number of runs for faults in requests.
+"""The least number of runs reserved for faults in Kafka requests, such as a dropped response.
 
 It is enough for every fault at the first request of each API.
 """
@@ -94,9 +94,9 @@ def assess_outcome(
 
 
 def for_replay(fault: Fault, outcome: Outcome) -> Fault:
-    """Return the fault to print in a finding's replay command.
+    """Return the fault to print in the command that reproduces a bug.
 
-    If the test passes, the replay must run a baseline too.
+    If the test passed despite the bug, that command must also run the test without the fault, to compare.
     """
     return replace(fault, is_compared=True) if fault.spec.is_retried and outcome.failure is None else fault
 
@@ -106,9 +106,9 @@ def _count(histories: Sequence[History], topic: str) -> int:
 
 
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
-    """Return what a second run must repeat to confirm these verdicts.
+    """Return keys for these violations. A second run confirms a violation if it gives the same key.
 
-    Causes between which timing decides count as the same.
+    Labels that differ only by timing, such as `early_commit` and `lost`, share a key.
     """
     return {
         OF_AN_EARLY_COMMIT
@@ -119,9 +119,9 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
 
 
 def _stopper(fault: Fault) -> str:
-    """Return a key for the kind of error that the application sees.
+    """Return a key for the kind of error that a fault shows to the application.
 
-    It may stop permanently at one kind, and recover from another.
+    An application may stop permanently at one kind of error, and recover from another.
     """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return (*api, *fault.spec.variant_of, fault.method)[0]
@@ -144,9 +144,9 @@ def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
 
 
 def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
-    """Return the runs that fit the budget.
+    """Return the runs that fit the budget, which is a number of runs.
 
-    If other kinds are on, faults in requests get a quarter of the budget that those leave.
+    If other kinds of fault are planned, faults in Kafka requests get only a quarter of the remaining runs.
     """
     of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
     others = len(runs) - len(of_requests)
@@ -156,9 +156,10 @@ def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
 
 @dataclass(frozen=True, slots=True)
 class _Result:
-    """The result of one fault: its clearance, and any confirmed verdicts.
+    """What trying one fault showed.
 
-    If it has neither, the fault never ran.
+    `verdicts` has the confirmed bugs. `clearance` says whether the run was otherwise safe, had different
+    output, or could not be judged. If both are empty, the fault was skipped.
     """
 
     fault: Fault
@@ -176,9 +177,11 @@ class _Search:
 
     Attributes:
         starved: by input topics, the run in which those topics were withheld from the service.
-        seen: the cause and subject of each verdict that a complete run gave.
-        confirmed: the cause and subject of each confirmed verdict.
-        stays_stopped: the faults after which a complete run failed, and the application did not restart.
+        seen: the label and subject, such as ("lost", "invoices"), of each violation that a complete run
+            showed.
+        confirmed: the same for each violation that a second run confirmed.
+        stays_stopped: the kinds of error after which a complete run failed, and the application did not
+            restart.
         unshared: the APIs whose faults run alone, because one of them showed a problem.
         has_passed_again: some rerun has passed, so the test can be repeated.
     """
@@ -225,7 +228,7 @@ class _Search:
         return assess_outcome(fault, outcome, baselines, self.scope.roles, frozenset(self.confirmed))
 
     def _sample(self, fault: Fault) -> tuple[Outcome, Assessment]:
-        """Run the test with a fault, and again if only chance may have prevented a finding."""
+        """Run the test with a fault and judge it. Repeat a few times if luck may have hidden a bug."""
         for _ in range(_CHANCES_MAX):
             outcome = self.run(fault, may_end=True)
             found = self._assess(fault, outcome)
@@ -267,9 +270,9 @@ class _Search:
         return results
 
     def _judged(self, result: _Result) -> _Result:
-        """Run a fault, and in a strict exploration retry it once if it was not judged.
+        """In a strict exploration, run a fault once more if its run could not be judged.
 
-        A lasting fault is not retried, because it would end the same way.
+        A fault that hits every matching request is not retried, because it would end the same way.
         """
         clearance = result.clearance
         if (
@@ -284,10 +287,11 @@ class _Search:
         return self._attempt(result.fault)
 
     def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
-        """Run several faults together, and return those that hit, or None if one could have hidden another's
-        effect.
+        """Run several faults in one run, and return the result of each that was triggered.
 
-        For example, a redelivery repairs a loss, and a delay can make a test miss duplicates.
+        Return None if the run differed at all from one without faults, because one fault may then have hidden
+        another's effect. For example, a redelivery repairs a loss, and a delay can make a test miss
+        duplicates.
         """
         together = replace(faults[0], others=tuple(faults[1:]))
         outcome = self.run(together)
@@ -344,7 +348,7 @@ class _Search:
         return _Result(fault, first, clearance, caused)
 
     def _would_repeat(self, fault: Fault) -> bool:
-        """Whether this fault would repeat a reported finding."""
+        """Whether this fault looks for a bug that is already reported for the same topic, group or server."""
         for other, verdict in list(self.findings.verdicts.items()):
             is_same_site = (other.group or other.topic, other.target) == (
                 fault.group or fault.topic,
@@ -356,9 +360,7 @@ class _Search:
         return False
 
     def _is_established(self, fault: Fault, verdict: Verdict) -> bool:
-        """Whether a verdict is already confirmed and reported or accepted, so that seeing it again changes
-        nothing.
-        """
+        """Whether a violation is already confirmed, and reported or accepted, so it needs no rerun."""
         key = verdict.cause, verdict.subject
         is_reported = any(key == (one.cause, one.subject) for one in list(self.findings.verdicts.values()))
         return key in self.confirmed and (is_reported or bool(covering(self.accepted, fault, verdict)))
@@ -382,7 +384,10 @@ class _Search:
         return control
 
     def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
-        """Return the verdicts that recur in a second run, also when compared with a new baseline."""
+        """Run the fault again, and return the violations that recur.
+
+        They must also hold in comparison with a new run without the fault.
+        """
         last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
         if not (again := _identities(verdicts) & _identities(found.verdicts)):
             return []
@@ -393,7 +398,7 @@ class _Search:
         return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
     def _is_caused(self, fault: Fault, verdict: Verdict) -> bool:
-        """Whether the output really depends on the input, and is not another test's."""
+        """Whether the output in a violation really comes from the input, and not from another test."""
         if not verdict.link or verdict.table:
             return True
         sources, sink = verdict.link
@@ -412,7 +417,7 @@ class _Search:
         return self.starved[sources].histories
 
     def record(self, result: _Result) -> str:
-        """Add a result to the findings, and describe it."""
+        """Add the result of one fault to `findings`, and return the text to print for it."""
         findings, fault, outcome = self.findings, result.fault, result.outcome
         findings.tried += outcome.is_hit and fault.is_injected
         hits = (hit for history in outcome.histories for hit in history.of("fault"))
@@ -474,9 +479,9 @@ def _own_exits(fault: Fault, outcome: Outcome) -> list[str]:
 
 
 def _explains(verdict: Verdict, difference: Difference) -> bool:
-    """Whether a difference from the baseline's outcome is a consequence of the bug found in the same run.
+    """Whether a difference in a run's output is a consequence of the bug found in the same run.
 
-    A user who accepts that finding then need not accept the difference as well.
+    A user who accepts that bug then need not accept the difference as well.
     """
     place = difference.subject, difference.table
     there = {part.cause for part in parts_of(verdict) if (part.subject, part.table) == place}
@@ -491,7 +496,7 @@ def _explains(verdict: Verdict, difference: Difference) -> bool:
 
 
 def _has_waited(history: History) -> bool:
-    """Whether a run continued long enough after its groups had left for a restart to show."""
+    """Whether a run lasted long enough after its last fault, join or delivery for a consumer to return."""
     moves = history.of("fault", "joined", "delivered")
     return not moves or history.events[-1].time_ms - moves[-1].time_ms > _STAYED_AWAY_MS
 

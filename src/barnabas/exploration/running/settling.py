@@ -1,6 +1,6 @@
-"""Finishes a run: runs the fault's script, waits for the service, and records what it left behind.
+"""Finishes a test run: runs the fault's extra steps, waits for the service, and records what it wrote.
 
-This module only waits and records. The property checks judge the result.
+This module only waits and records. The checks in `judging` evaluate the result.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ _LETTERS_MAX: Final = 500
 
 
 class Settling:
-    """The end of one run on one broker or cluster.
+    """Runs a fault's extra steps on one broker or cluster, and waits for the service at the end of the run.
 
     Args:
         waits_for_lag: whether the end of the run waits until the service has consumed its input.
 
     Attributes:
-        has_backlog: the fault's script has added input.
+        has_backlog: the fault has added input records after the test's body.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class Settling:
             self.early_readings = EarlyReadings(self._stage, self._expected.emptied, delay_s)
 
     def begin(self) -> None:
-        """Start the part of the fault's script that runs during the test."""
+        """Start the fault's steps that run alongside the test, such as killing the service, on threads."""
         if self.early_readings:
             self._play(self.early_readings.follow, ExitStack())
         rules, during = ExitStack(), self._script.during
@@ -81,9 +81,7 @@ class Settling:
             self._play(steps, rules)
 
     def read_at_first_write(self, withholding: Rule) -> None:
-        """Read the outcome after the test writes its first record, and only then let that record be
-        delivered.
-        """
+        """Snapshot the service's tables at the test's first write, before that record is delivered."""
 
         def steps() -> None:
             if self._stage.wait_for(lambda: self._stage.of("seeded", "stored")):
@@ -100,7 +98,7 @@ class Settling:
         self._threads[-1].start()
 
     def end(self) -> bool:
-        """Stop the fault's script. Return whether it triggered the fault."""
+        """Stop the threads that run the fault's extra steps. Return whether they triggered the fault."""
         self._stage.is_over.set()
         for thread in self._threads:
             thread.join()
@@ -213,8 +211,9 @@ class Settling:
 
 
 def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
-    """Return an event that lists the input record in each dead letter, and counts the letters that may refer
-    to one.
+    """Return an event that says which input records the dead letters in one topic or table contain.
+
+    Its `count` is the number of dead letters that may be about some input record.
     """
     records, count = list[tuple[str, str]](), 0
     for letter in letters:

@@ -70,7 +70,10 @@ class SharedTrial:
         expectation: Expectation | None = None,
         has_old_guest: bool = False,
     ) -> SharedTrial:
-        """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
+        """Prepare `directory` for one run of the command, and write `fault` there.
+
+        The caller passes that path to the command in the environment variable VARIABLE.
+        """
         (directory / "fault").touch()
         if fault:
             (directory / "injected").write_text(fault.option)
@@ -137,7 +140,7 @@ class SharedTrial:
 
     @contextmanager
     def including(self, kafka: KafkaBase) -> Iterator[None]:
-        """A context manager that calls `add`, and at its end `finish` unless that was already called."""
+        """Count a broker's requests and inject the run's fault for the duration of a `with` block."""
         self.add(kafka)
         try:
             yield
@@ -167,7 +170,7 @@ class SharedTrial:
                 self._note("left open" if is_left_open else "closed", kafka.report())
 
     def collect(self) -> tuple[bool, Seen]:
-        """End the trial; return whether the fault hit, and the highest request count per broker and API."""
+        """End the run. Return whether the fault hit, and the highest request count per broker and API."""
         with suppress(TimeoutError):  # a build daemon keeps its test server
             wait_while(lambda: not try_exclusive_lock(self._results), _EXIT_WAIT_S)
         os.close(self._results)

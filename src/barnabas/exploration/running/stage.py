@@ -1,4 +1,4 @@
-"""The view of a run in progress that fault scripts and the wait for the service share."""
+"""A live view of a test run, for the code that injects multi-step faults or waits for the service."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _POLL_S: Final = 0.01
 
 
 class Stage:
-    """Follows the history of one broker or cluster. Any thread may use it.
+    """Reads the events of one broker or cluster as they are recorded, and waits for them. Thread-safe.
 
     Attributes:
         is_over: set when the run ends, which ends every wait.
@@ -36,7 +36,7 @@ class Stage:
 
     @property
     def events(self) -> list[Event]:
-        """All events so far, with their real names."""
+        """All events so far, with the real names of topics and groups."""
         with self._lock:
             for event in self._tail.read():
                 self._events.append(event)
@@ -55,7 +55,7 @@ class Stage:
         self.kafka.hooks.note(event)
 
     def wait_for(self, condition: Callable[[], object], seconds: float = float("inf")) -> bool:
-        """Return whether a condition came true in time."""
+        """Poll until a condition is true. Return False if `seconds` pass or the run ends first."""
         deadline_s = now_s() + seconds
         while not condition():
             if now_s() > deadline_s or self.is_over.wait(_POLL_S):

@@ -34,18 +34,18 @@ from barnabas.testing.processes import now_s
 from barnabas.testing.seed import Record
 
 _FIRST_CALL_S: Final = 3
-"""How long to wait for a record's first call.
+"""How long to wait for the first database or HTTP call after a record is delivered.
 
-A record without one by then was filtered out, or waits for a batch.
+If none comes by then, the service has filtered the record out, or is waiting to fill a batch.
 """
 
 _REVOKING_S: Final = 1
 _TRAFFIC_STEP: Final = 10
 _TRAFFIC_STEP_S: Final = 0.2
 _REBALANCE_COPIES_MAX: Final = 600
-"""The most copies sent while waiting for a rebalance.
+"""The most extra input records sent while waiting for a rebalance.
 
-They last twelve seconds, longer than any client's default heartbeat interval.
+Sending them takes twelve seconds, longer than any client's default heartbeat interval.
 """
 
 _REPLICA_START_S_MIN: Final = 5
@@ -54,12 +54,14 @@ _BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Script:
-    """The steps of one kind of fault. A script that has no broker rule records the `fault` event itself.
+    """The steps of a fault that run in the test's process, such as killing the service or adding input.
+
+    A script that has no broker rule records the `fault` event itself.
 
     Attributes:
         during: called with the fault's rule before the test. It returns a function that a thread runs during
             the test. Rules that it adds to the exit stack are removed when that thread ends.
-        after: runs once a declared service has settled after the test's body. It ends with `Waiting.wait`.
+        after: runs after the test's body, once the service has caught up. It ends with `Waiting.wait`.
     """
 
     during: Callable[[Stage, Fault, Rule, ExitStack], Callable[[], None] | None] | None = None
@@ -81,9 +83,9 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
 def _lasting_refusal(
     stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
 ) -> Callable[[], None] | None:
-    """End the refusal of output once the service has stopped at it twice.
+    """Stop refusing the service's output once the service has exited or left its group twice after a refusal.
 
-    A service that keeps retrying stays refused, because it may yet drop the record.
+    A service that keeps retrying is still refused, because it may yet drop the record.
     """
 
     def has_stopped_twice() -> bool:
@@ -99,7 +101,10 @@ def _lasting_refusal(
 
 
 def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Callable[[], None] | None:
-    """Read the outcome when the delay of calls ends, and again before further records are delivered."""
+    """Snapshot the service's tables while its database calls are delayed, and again after the delay.
+
+    The second snapshot is taken before any further records are delivered.
+    """
     if not stage.observers.is_recording:
         return None
     mark_rule(rules.enter_context(hold), "is_prolonged")
@@ -126,7 +131,7 @@ def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Cal
 
 
 def _outage(stage: Stage, fault: Fault, outage: Rule, rules: ExitStack) -> Callable[[], None]:
-    """Read the outcome at the end of an outage, which blocks writes just as a delay of calls does."""
+    """Snapshot the service's tables at the end of a simulated database outage, before writes resume."""
     mark_rule(rules.enter_context(outage), "is_prolonged")
 
     def run() -> None:
@@ -149,7 +154,10 @@ def _rebalance_held(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) ->
 
 
 class _Copies:
-    """Writes copies of the test's records to one topic, and looks for their marks."""
+    """Writes copies of the test's input records to one topic, and finds them in the service's output.
+
+    A marked copy carries a unique number in its ids, by which its output is recognised.
+    """
 
     def __init__(self, stage: Stage, fault: Fault, waiting: Waiting) -> None:
         self._stage, self._waiting = stage, waiting
@@ -170,7 +178,7 @@ class _Copies:
         self._start = len(stage.events)
 
     def probe(self) -> bool:
-        """Send trial copies to learn their effect without a fault.
+        """Send a few copies of an input record before the fault, to learn what output they normally cause.
 
         Return False if the service stalls at them.
         """
@@ -193,7 +201,7 @@ class _Copies:
         return all(self._round() for _ in range(rounds))
 
     def _effects(self) -> dict[object, object]:
-        """Return the content of each table and the size of each topic, as the test's body left them."""
+        """Return the current rows of each table, and size of each topic, that the test's body wrote to."""
         after, stored = self._stage.readings.after, Counter[object]()
         for batch in self._stage.of("stored"):
             stored[batch.topic] += batch.count
@@ -214,14 +222,17 @@ class _Copies:
         return has_settled
 
     def begin(self, detail: str, number: int) -> None:
-        """Record the start of the fault, which will write up to `number` copies."""
+        """Record the start of the fault, which will write up to `number` copies of the test's input."""
         for trace in self._showing():
             self._stage.note(trace)
         self._stage.note(Event(kind="fault", topic=self._topic, detail=f"{self._topic} with {detail}"))
         self._stage.note(Event(kind="backlog", topic=self._topic, count=number))
 
     def add(self, number: int) -> None:
-        """Write marked copies, or unmarked ones if marked copies have no effect."""
+        """Write `number` copies of the test's input records.
+
+        Each gets a unique id, unless copies with new ids turned out to produce no output.
+        """
         if self._offsets:
             self._write_marked(number)
         else:
@@ -233,7 +244,7 @@ class _Copies:
             self.add(self.count)
 
     def follow(self) -> None:
-        """Wait for the service, and record the topics and tables in which each mark appears."""
+        """Wait for the service, and record the topics and tables in which each copied record shows up."""
         if self._waiting.wait(self._patience_ms) and not self._has_all_marks():
             # It shows whether the service still takes such records, and has not run out of stock.
             self._write_marked(1)
@@ -274,7 +285,7 @@ class _Copies:
         return traces
 
     def _usual_traces(self) -> list[Event]:
-        """Return where the marks of the copied records appear.
+        """Return an event for each output topic and table that has the unique ids of copied records.
 
         Topics that the test's own records never reached are omitted, because they hold dead letters.
         """
@@ -374,4 +385,4 @@ SCRIPTS: Final[Mapping[str, Script]] = {
     "restart_waiting": Script(after=_restart_waiting),
     "traffic": Script(after=_traffic),
 }
-"""The script of each fault that has one, by the name of its method."""
+"""The steps that run in the test's process for each fault that needs any, by the fault's method name."""

@@ -93,7 +93,7 @@ class Trial:
             self._settling.begin()
 
     def settle(self) -> None:
-        """Mark the end of the test's body, and keep a declared service running until it has no lag.
+        """Mark the end of the test's body, and wait until a service that outlives the body has no lag.
 
         Later calls do nothing.
         """
@@ -101,12 +101,12 @@ class Trial:
             self._settling.run()
 
     def read_early(self) -> None:
-        """Read the outcome during the test's body, if the test may delete rows before it ends."""
+        """Snapshot the service's tables during the test's body, if the test may delete their rows."""
         if self._settling and self._settling.early_readings:
             self._settling.early_readings.read_when_settled()
 
     def read_at_first_write(self, withholding: Rule) -> None:
-        """Read the outcome when the test has written its first record, and then end `withholding`."""
+        """Snapshot the service's tables at the test's first write, and then let records be delivered."""
         if self._settling:
             self._settling.read_at_first_write(withholding)
 

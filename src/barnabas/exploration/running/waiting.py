@@ -1,4 +1,4 @@
-"""Waits until a service has no lag and its outcome is as expected, or until it shows no more progress."""
+"""Waits until the service has no lag and has written the expected rows, or until it stops making progress."""
 
 from __future__ import annotations
 
@@ -24,22 +24,23 @@ _PATIENCE_MS: Final = 16_000
 """How long a service with lag may show no progress once the fault is over."""
 
 _NO_FAULT_PATIENCE_MS: Final = 7_000
-"""How long a service with lag may show no progress in a baseline.
+"""How long a service with lag may show no progress in a run without a fault.
 
 It exceeds the default auto.commit.interval.ms.
 """
 
 LATE_EFFECT_MS: Final = 6_000
-"""How long to wait for a missing effect once there is no lag, as when a worker reads an inbox table."""
+"""How long to wait for missing output once there is no lag, as when a worker reads an inbox table."""
 
 SHORT_WAIT_MS: Final = 600
-"""How long to wait once there is no lag, if no effect is known to be missing."""
+"""How long to wait once there is no lag, if no output is known to be missing."""
 
 _WAIT_S_MAX: Final = 25
 _POLL_S: Final = 0.05
 _QUIET_MS: Final = 150
-"""How long a service must be idle to count as done. One that commits first has no lag
-before its last effect.
+"""How long a service must be idle to count as done.
+
+Zero lag is not enough, because a service may commit before it writes its last output.
 """
 
 _ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
@@ -54,13 +55,13 @@ received the same records.
 
 
 class Waiting:
-    """Follows the progress of a run: new deliveries, commits and output, and changes of its outcome.
+    """Waits for the service to finish, by following deliveries, commits, output records and table changes.
 
     Args:
         lagging: the patterns of the groups whose commits are not waited for.
         lasting: a fault rule that would never end by itself. It is removed during the wait.
         follows_lag: whether to wait for consumer lag to reach zero. False if the service stops with the
-            test's body, in which case only changes of the outcome are waited for.
+            test's body, in which case only changes to its tables and HTTP requests are waited for.
         on_lag: called once, if a consumer still has lag when the fault has ended.
 
     Attributes:
@@ -191,9 +192,9 @@ class Waiting:
         return lagging
 
     def _read(self) -> None:
-        """Read the outcome to detect progress.
+        """Snapshot the service's tables, and count a change as progress.
 
-        If the outcome cannot show progress, any new call counts as progress.
+        If the tables cannot show progress, any new database or HTTP call counts instead.
         """
         previous = self._stage.readings.final
         self._stage.observers.read("after")
@@ -204,7 +205,7 @@ class Waiting:
             self._progress_ms = max(self._progress_ms, self._call_ms)
 
     def wait(self, patience_ms: Callable[[], int]) -> bool:
-        """Wait for the service to settle, and return whether it did.
+        """Wait until the service has no lag and is idle. Return False if it stalls or takes too long.
 
         Args:
             patience_ms: returns how long a service without lag must make no progress to count as settled.

@@ -1,4 +1,4 @@
-"""Follows the history files of a rerun that is under way, so that it can end once its verdict is certain."""
+"""Follows the event files of a rerun in progress, so that the run can end once its result is certain."""
 
 from __future__ import annotations
 

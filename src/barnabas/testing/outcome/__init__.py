@@ -1,1 +1,1 @@
-"""Reads what a service leaves outside Kafka, for `proxy` and `observe`, and writes it to the history."""
+"""Reads the table rows and HTTP requests that a service produces, so that exploration can compare runs."""

@@ -1,4 +1,4 @@
-"""Splits the body of an HTTP request into its elements, so that batching does not change an outcome."""
+"""Splits an HTTP request body into its elements, so that batching does not make runs look different."""
 
 import hashlib
 import json
@@ -41,7 +41,7 @@ def _json_elements(text: str) -> Iterator[object] | None:
 
 
 def _unwrapped(value: object) -> Iterator[object]:
-    """If a value wraps exactly one list, yield a copy of the wrapper for each element.
+    """If a JSON object has exactly one list field, yield a copy of the object for each element of that list.
 
     Otherwise yield the value itself.
     """

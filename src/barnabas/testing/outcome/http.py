@@ -60,7 +60,9 @@ class Requests:
         self._problem = ""
 
     def read(self) -> Tables | None:
-        """Return the rows by "METHOD /segment", or None if the server is not known to speak HTTP/1.
+        """Return the successful requests as rows, in tables named like "POST /orders".
+
+        Return None if the server is not known to speak HTTP/1.
 
         Raises:
             UnreadableError: some traffic could not be framed, or there was too much.

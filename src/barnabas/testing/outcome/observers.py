@@ -1,4 +1,4 @@
-"""Calls the functions that read a service's outcome, and writes what changed to the history."""
+"""Snapshots the service's tables and HTTP requests, and records what changed in the run's history."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
-"""How long other calls wait for the reading that the first call triggers.
+"""How long the service's other calls wait for the table snapshot that its first database call triggers.
 
-The wait is limited because those calls may be the observer's own.
+The wait is limited because the function that takes the snapshot may be making those calls.
 """
 
 Rows = Counter[tuple[str, str]]
@@ -30,7 +30,7 @@ Rows = Counter[tuple[str, str]]
 
 @dataclass(eq=False, slots=True)
 class Observer:
-    """A function that reads the rows of one store.
+    """A named function that reads what the service wrote to one database or sent to one HTTP server.
 
     Attributes:
         function: returns the rows. For a proxy's requests, it returns None until the traffic is known to be
@@ -61,7 +61,9 @@ class Observer:
 
 
 class Observers:
-    """The observers of one test broker or cluster, which are called only during an exploration. Thread-safe.
+    """The functions that read the service's tables and HTTP requests, for one test broker or cluster.
+
+    They are called only during an exploration. Thread-safe.
 
     Attributes:
         restore: if set, takes an observer's name and rows, and adds back the rows that the test deleted.
@@ -93,8 +95,9 @@ class Observers:
         self.read("before", observer.name)
 
     def before_input(self) -> None:
-        """Take the initial reading at the test's first write, by which time it has usually emptied its
-        database.
+        """Take the initial table snapshot when the test writes its first record.
+
+        By then the test has usually emptied its database.
         """
         if self._journal and not self._has_input:
             self._has_input = True
@@ -103,7 +106,7 @@ class Observers:
                     self.read("before", observer.name)
 
     def before_call(self, target: str) -> None:
-        """Take the initial reading before a target's first call after a delivery.
+        """Take the initial table snapshot before the first call to `target` that follows a delivery.
 
         If the service has no Kafka input, take it before the very first call.
         """
@@ -120,12 +123,13 @@ class Observers:
         done.set()
 
     def allow_early_readings(self, seconds: float) -> None:
-        """Set the total time for which readings during the test's body may block the service and the test."""
+        """Set the total time for which table snapshots may block the service during the test's body."""
         self._early_s = seconds
 
     def read_early(self, wait_for_service: Callable[[], object] = lambda: None) -> None:
-        """Take a reading during the test's body, blocking the caller, unless the time allowed for that is
-        used up.
+        """Snapshot the tables during the test's body, unless the time allowed for that is used up.
+
+        This blocks the caller.
         """
         if self._early_s > 0:
             began_s = now_s()
@@ -135,10 +139,12 @@ class Observers:
             self._early_s -= now_s() - began_s
 
     def read(self, moment: Moment, name: str | None = None, *, wait_s: float = -1) -> None:
-        """Read all observers, or only one. If several have the same name, the test's latest function is used.
+        """Snapshot all observed stores, or only the one called `name`, and record the changes in the history.
+
+        If several have the same name, the function that the test added last is used.
 
         Args:
-            wait_s: skip this reading if one in progress takes longer than this to finish.
+            wait_s: skip this snapshot if one in progress takes longer than this to finish.
         """
         ranked = sorted(self.all, key=lambda observer: observer.source == "function")
         chosen = {observer.name: observer for observer in ranked if name in (None, observer.name)}

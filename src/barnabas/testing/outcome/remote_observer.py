@@ -1,7 +1,7 @@
-"""An observer whose function is in a library of another language.
+"""Reads the service's stored data through a callback in a test library of another language, such as Java.
 
-The test server sends no requests, so the library waits in `next` until a reading is due, and passes the
-result to its following call of `next`.
+The test server cannot send requests. So the library blocks in `next` until the data is needed, runs its
+callback, and passes the result to its following call of `next`.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from concurrent.futures import Future
 from typing import Final
 
 _READING_S_MAX: Final = 15
-"""How long a thread waits for the library's result.
+"""How long a thread waits for the result of the test library's callback.
 
-It is above the limit of `observe`, which is the one that reports the timeout.
+It exceeds `observers.READ_TIMEOUT_S`, so that timeout is the one that gets reported.
 """
 
 
 class RemoteObserver:
-    """Passes readings from a library's `next` to `read`. Any thread may use it."""
+    """Lets `read` run a callback in a test library, which long-polls with `next`. Thread-safe."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -28,7 +28,7 @@ class RemoteObserver:
         self._is_closed = False
 
     def read(self) -> object:
-        """Return the result of a call of the library's function that begins after this call."""
+        """Ask the test library for a fresh run of its callback, and return the result."""
         with self._changed:
             if self._is_closed:
                 raise RuntimeError(f"the observer {self.name} is closed")
@@ -37,7 +37,10 @@ class RemoteObserver:
         return reading.result(_READING_S_MAX)
 
     def next(self, value: object = None, error: object = None) -> bool:
-        """Complete the reading in progress, and wait until another is due. Return False once closed."""
+        """Take the result of the test library's callback, and block until the callback must run again.
+
+        Return False once this observer is closed.
+        """
         with self._changed:
             if reading := self._in_progress:
                 self._in_progress = None

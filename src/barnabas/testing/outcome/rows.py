@@ -1,4 +1,4 @@
-"""Turns what an observer returns into rows that can be stored in a history and compared.
+"""Normalises the data read from a service's database or HTTP requests into rows that can be compared.
 
 A row is the JSON text of an object whose values are scalars. Nested fields become columns with dotted names,
 so that one field which is new in each run does not hide the others.
@@ -47,9 +47,9 @@ def text_of(data: bytes) -> str:
 
 
 def _number(value: float | Decimal) -> Scalar:
-    """Round a float, because the last digits of a sum depend on the order of addition.
+    """Round a float for comparison, because the last digits of a sum depend on the order of addition.
 
-    A decimal with more digits becomes text.
+    A decimal with more than 14 significant digits becomes text.
     """
     if value == int(value):
         return int(value)
@@ -123,7 +123,7 @@ def _entries(name: str, result: object) -> Iterator[tuple[str, object]]:
 
 
 def rows_of(name: str, result: object, now: datetime) -> Counter[tuple[str, str]]:
-    """Return each table and row of an observer's result. Raises ValueError if it is too large."""
+    """Count the (table, JSON row) pairs in an `observe` function's result; ValueError if too large."""
     rows, size_bytes = Counter[tuple[str, str]](), 0
     for count, (table, value) in enumerate(_entries(name, result), 1):
         row = json.dumps(columns_of(value, now))

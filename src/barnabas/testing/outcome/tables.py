@@ -11,7 +11,7 @@ Column = tuple[str, str]
 
 MARK_MIN: Final = 10**8
 MARK_MAX: Final = 10**9 - 1
-"""The range of the numbers with which exploration marks copies of a record."""
+"""The range of the unique ids, called marks, that exploration puts into its copies of an input record."""
 
 ROWS_MAX: Final = 50_000
 TIMEOUT_S: Final = 5
@@ -19,21 +19,25 @@ UNREADABLE: Final = "(unreadable)"
 """The column of a placeholder row, which marks a table that the user may write but not fully read."""
 
 SEQUENCES: Final = "(sequences)"
-"""The name of a pseudo-table that describes the sequences that no column owns.
+"""The name of a pseudo-table that describes the database's standalone sequences, which no column owns.
 
-A row has either the `name`, `next` value and `block` size of a sequence, or a `table` and `column` that is,
-or refers to, the integer `key` of a `key_table`. JdbcSchema.java writes the same rows.
+One kind of row describes a sequence: its `name`, `next` value and `block` size. The other names a `table` and
+`column` that may be filled from one, and the integer primary `key` of `key_table` that the column is or
+refers to. JdbcSchema.java writes the same rows.
 """
 
 _SEQUENCE_COLUMNS: Final = frozenset(("sequence_name", "next_val", "sequence_next_hi_value"))
 
 
 class UnreadableError(Exception):
-    """An outcome could not be read in full. The message is for the user, and has no password."""
+    """The service's tables or HTTP requests could not be read in full.
+
+    The message is for the user, and has no password.
+    """
 
 
 def _may_be_mark(value: object) -> bool:
-    """Return whether a key's value may be the mark of a copied record, and so not a generated value."""
+    """Whether a key's value may be an id that exploration gave a copied record, and not a generated one."""
     return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
 
 

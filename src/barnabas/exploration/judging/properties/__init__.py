@@ -1,9 +1,8 @@
-"""The properties that each run must have.
+"""The guarantees that each test run is checked for, such as "nothing is lost".
 
-Each check is a pure function of the run's ledger and the baseline's.
-
-A service may stop, but must not lose data. A false alarm is worse than a missed bug, so a check returns
-`Unknown` whenever both a correct and a faulty service could have left the ledger.
+Each check is a pure function of two `Ledger`s: the run's, and that of a run without a fault. A service may
+stop, but must not lose data. A false alarm is worse than a missed bug, so a check returns `Unknown` whenever
+both a correct and a faulty service could have behaved as recorded.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,7 +1,4 @@
-"""Checks that no input is committed before its effect is stored.
-
-A crash between the two would lose the effect.
-"""
+"""Checks that no input offset is committed before its output is stored, since a crash then loses output."""
 
 from __future__ import annotations
 
@@ -33,9 +30,7 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def _check_outcome(run: Ledger) -> Observation:
-    """Report an early commit if input was committed while calls were delayed, and the outcome changed
-    afterwards.
-    """
+    """Report input that was committed while database calls were delayed, before its rows were written."""
     if not (run.outcome.written or run.outcome.doubt):
         return None
     late, is_held = run.outcome.late_write, any(account.holds for account in run.accounts if account.is_calls)
@@ -101,9 +96,7 @@ def _check_account(run: Ledger, base: Ledger, account: Account, expected: Accoun
 
 
 def early_commit(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Return a verdict for the first commit that came before the service tried to store
-    one of its effects.
-    """
+    """Report the first offset commit that came before the service tried to store the record's output."""
     for row, commit in account.consumed:
         if not row.due or row.may_be_merged or _is_done(run, row, commit):
             continue
@@ -138,8 +131,8 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
 
 
 def _first_after_all_commits(run: Ledger, account: Account) -> tuple[Event, Event] | None:
-    """Return the first send or call made when all delivered input was already committed, and the last of
-    those commits.
+    """Find the first send or call made while all delivered input was already committed. Return it together
+    with the last of those commits.
     """
     rows = [row for group in account.groups for row in run.rows.get(group, ()) if row.deliveries]
     rows.sort(key=lambda row: row.deliveries[0].number)
@@ -178,9 +171,7 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 
 
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """For a service that is known to commit early, return a verdict for a commit whose effect was never
-    stored.
-    """
+    """For a service known to commit too early, report a committed record whose output was never stored."""
     for row, commit in account.consumed:
         if row.lacks_effect and not row.may_be_merged:
             return _about_row(run, account, row, commit, row.failures[-1].event if row.failures else None)

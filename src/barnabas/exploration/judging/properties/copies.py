@@ -1,4 +1,4 @@
-"""Checks for loss and repetition among the marked copies that are written after a test's body.
+"""Checks the input copies that exploration writes after a test's body for loss and duplicates.
 
 Each copy of a record has a unique number, its *mark*. A *probe* is a copy sent before the fault, to learn
 where marks appear. A *trace* lists the copies that were found in one topic or table.
@@ -30,13 +30,11 @@ ONLY_PROGRESS: Final = "only progress is judged, because the ids of the added re
 
 _LATE_MS: Final = 3_000
 _OVERTAKEN_MIN: Final = 50
-"""While a service still works, a missing copy counts as lost only if it is this many offsets behind a
-finished one.
-"""
+"""While the service still works, an unprocessed record is lost only if one this much later is done."""
 
 
 def _copies(run: Ledger) -> list[Row]:
-    """Return the rows of the copies, without the records that the service wrote to the same topic."""
+    """Return the input records that exploration added after the test's body, but not the service's own."""
     backlog = run.service.backlog
     if not backlog:
         return []
@@ -45,9 +43,7 @@ def _copies(run: Ledger) -> list[Row]:
 
 
 def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
-    """For each topic and table, return its trace and how many rows it has for each probe
-    of the last round.
-    """
+    """For each output topic and table, count its rows for each trial record sent just before the fault."""
     backlog = run.service.backlog
     if not backlog:
         return {}
@@ -57,19 +53,19 @@ def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
 
 
 def _showing(run: Ledger) -> dict[Event, int]:
-    """Return the traces that contain every probe, each with the highest number of rows for one probe."""
+    """Map each topic or table that has output for every trial record to the most rows that one gave."""
     return {trace: max(counts) for trace, counts in _probe_counts(run).items() if counts and all(counts)}
 
 
 def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the copies that are in no topic or table, although this trace has much later copies."""
+    """Return the added input records that have no output anywhere, although much later ones have."""
     present = {offset for other in run.outcome.traces for offset in other.offsets}
     last = trace.offsets[-1] - _OVERTAKEN_MIN
     return [row for row in copies if row.record.offset not in present and row.record.offset <= last]
 
 
 def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the copies that are missing from a trace, although the service has moved past them."""
+    """Return the added input records that one topic or table lacks, although the service is past them."""
     if end := run.service.unsettled:
         overtaken = _overtaken(run, trace, copies)
         return [row for row in overtaken if row.commit and row.commit.time_ms < end.time_ms - _LATE_MS]
@@ -78,7 +74,10 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
-    """Return the copies that have more rows than any probe. A redelivery may have repeated the probes too."""
+    """Return the added input records that have more rows in a topic or table than any trial record has.
+
+    The trial records were sent before the fault. A redelivery may have repeated their rows too.
+    """
     counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:
         if (probes.topic, probes.target, probes.table) == (trace.topic, trace.target, trace.table):
@@ -103,8 +102,8 @@ def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
 
 
 def _without_some_probes(run: Ledger) -> Iterator[Difference]:
-    """Yield a difference for each topic and table that has only some probes, or has lost
-    probes that it had.
+    """Yield a difference for each topic or table that has output for only some of the trial records sent
+    before the fault, or has lost such output.
     """
     counts = _probe_counts(run)
     partial = [trace for trace in counts if any(counts[trace]) and not run.roles.is_table(trace.topic)]
@@ -150,9 +149,8 @@ def _while_working(run: Ledger, showing: list[Event], copies: list[Row]) -> Hold
 
 
 def repetition(run: Ledger, backlog: Event) -> Observation:
-    """Check that no copy has repeated rows.
-
-    Requests and records may repeat, but only after a rebalance or restart.
+    """Check that no input record added after the test's body has duplicate output. Duplicate table rows are
+    never allowed. Duplicate records and HTTP requests are allowed after a rebalance or restart.
     """
     copies = _copies(run)
     showing = _showing(run)
@@ -219,7 +217,7 @@ def differences(run: Ledger) -> Iterator[Difference]:
 
 
 def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
-    """Report a service that continued from an offset after copies that it never received."""
+    """Report a service that resumed from an offset beyond added input records that it never received."""
     topic = run.topic(backlog.topic)
     unsent = [row.record for row in copies if not row.deliveries]
     for position in (*topic.seeks, *topic.deliveries) if unsent and run.committers else ():

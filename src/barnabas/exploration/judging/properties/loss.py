@@ -1,6 +1,4 @@
-"""Checks that nothing is lost: each effect happened, or its record went to a dead letter topic or an error
-table.
-"""
+"""Checks that nothing is lost: each input record has its output, or is in a dead letter topic or table."""
 
 from __future__ import annotations
 
@@ -40,7 +38,7 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def blind_spot(run: Ledger) -> str:
-    """Return the reason why a loss would be invisible in the outcome, if there is one."""
+    """Return why a lost write could not be seen in this run's records, rows and requests, or ""."""
     outcome, service = run.outcome, run.service
     if outcome.doubt:
         return outcome.doubt
@@ -78,7 +76,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | None:
-    """Report a consumer that moved past records which it received in the baseline but not in this run."""
+    """Report a consumer that skipped records which it did receive in the run without a fault."""
     has_restarted = bool(run.service.exits and run.group(group).lag)
     if not (has_restarted or run.is_unread([group])):
         return None
@@ -185,9 +183,8 @@ def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict 
 
 
 def _row_without_record(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Report a service without Kafka input that stored rows but never published their records.
-
-    It does not apply if the rows differ from the baseline's, since they may be marked as still to be sent.
+    """Report a service without Kafka input that stored table rows but never published their records. This
+    needs the same rows as without a fault, since a changed row may be flagged as still to be sent.
     """
     trouble = [*account.failures, *run.service.exits, *run.service.lost_responses]
     if account.groups or not trouble or run.outcome.doubt or run.service.unsettled:
@@ -239,9 +236,8 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
 
 
 def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
-    """Report fewer output records than in the baseline.
-
-    This needs a failed test, because an aggregate may write fewer, or the rest may follow a restart.
+    """Report a topic with fewer records than in the run without a fault. This is a bug only if the test
+    fails, because an aggregate may write fewer, or the rest may follow a restart.
     """
     groups = run.roles.outputs.get(topic, frozenset())
     entry = run.topic(topic)
@@ -264,9 +260,8 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
 
 
 def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | None:
-    """Report output with a value that the baseline lacks, as when state is lost.
-
-    Some other values must be equal, to show that the values are not random.
+    """Report an output value that the run without a fault lacks, as when the service lost its state. Some
+    other values must be equal in both runs, to show that the values are not random.
     """
     records = run.topic(account.sink).records
     expected = {record.value for record in base.topic(account.sink).records}
@@ -286,9 +281,7 @@ def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | No
 
 
 def _is_sent_again(run: Ledger, account: Account) -> bool:
-    """Whether the service tried to send each missing record again, after input was redelivered following its
-    last commit.
-    """
+    """Whether input was redelivered after the last commit, and the service then resent all missing output."""
     commit = run.last_commit(account.groups)
     again = [sent for topic in run.roles.topics_of(account.groups) for sent in run.topic(topic).redeliveries]
     later = [sent.number for sent in again if commit and sent.number > commit.number]
@@ -311,8 +304,9 @@ def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) ->
 
 
 def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Unknown:
-    """For a run without a proven loss, return `Holds` if all missing output is explained, and otherwise
-    `Unknown`.
+    """Explain missing output in a run without a proven loss.
+
+    Return `Holds` if nothing is missing or dead letters account for it, and otherwise `Unknown`.
     """
     name, lacking = run.name(account.sink), expected.count - account.count
     if lacking <= 0:

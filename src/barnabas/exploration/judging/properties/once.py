@@ -1,7 +1,7 @@
-"""Checks that each effect happens once, in this run and after a restart.
+"""Checks that each input record is processed once, in this run and after a restart.
 
-At-least-once delivery allows a repeated effect, and a repeated request may be idempotent. So a repetition is
-a finding only if the test fails, unless the service uses transactions or had no reason to repeat.
+At-least-once delivery allows duplicate output, and a repeated request may be idempotent. So a duplicate is
+reported as a bug only if the test fails, the service uses transactions, or it had no reason to repeat.
 """
 
 from __future__ import annotations
@@ -83,9 +83,7 @@ def _has_more_input(run: Ledger) -> bool:
 
 
 def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
-    """Report records that were stored twice although their response was only late and no input was
-    redelivered.
-    """
+    """Report a record that was stored twice because the service resent it after a late Produce response."""
     stored = [batch for batch in run.after_hit("stored") if batch.topic == topic]
     is_late = run.disturbance.nature is Nature.DELAY and topic == run.disturbance.topic
     # A service with input in Kafka repeats output after any crash, so its test decides whether it may.
@@ -144,7 +142,7 @@ def _has_other_values(run: Ledger, account: Account) -> bool:
 
 
 def _redelivered(run: Ledger) -> Verdict | None:
-    """Report a result that differs after a redelivery in a way that no other verdict describes."""
+    """Report output that is wrong after input was redelivered, for cases without a more specific cause."""
     again = run.redelivery
     if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
         return None
@@ -170,11 +168,10 @@ def _redelivered(run: Ledger) -> Verdict | None:
 
 
 def _one_short(run: Ledger, group: str) -> Event | None:
-    """Return a group's last commit if it committed the offset of each partition's last record instead of the
-    next offset.
+    """Return a group's last commit if the group commits off by one: the last record's offset, not the next.
 
-    A service that merely stopped before its final commit looks different: its last commit came before its
-    last record was done, or its first commit was past its first record.
+    A service that merely stopped before its final commit is not reported. To rule that out, all output must
+    be stored before the last commit. A group without output topics must have made one commit per record.
     """
     own = run.group(group)
     deliveries = [sent for name in {one.topic for one in own.commits} for sent in run.topic(name).deliveries]
@@ -215,9 +212,7 @@ def _last_offset(run: Ledger, base: Ledger, group: str) -> Verdict | None:
 
 
 def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """Report a group that finished its work, committed and left, but never committed one
-    of its partitions.
-    """
+    """Report a group that finished its work, committed and left, but never committed one partition."""
     commit, accounts = run.last_commit([group]), [one for one in run.accounts if group in one.groups]
     if not (commit and run.group(group).has_left and base.is_finished([group])):
         return None

@@ -80,10 +80,7 @@ def _position(record: Record) -> tuple[int, int]:
 
 
 def keyed_output(run: Ledger, topic: str) -> dict[str, list[Record]]:
-    """Return a topic's records by key.
-
-    A record without a key gets the key of the input record in the same position.
-    """
+    """Return a topic's records by key. A keyless record takes the key of the input at the same position."""
     outputs = run.topic(topic).updates
     sources = run.roles.topics_of(run.roles.outputs.get(topic, ()))
     inputs = [record for source in sources for record in run.topic(source).updates]

@@ -1,7 +1,4 @@
-"""Checks that the service makes progress.
-
-It may exit at an error, but must not hang or give up at a rebalance.
-"""
+"""Checks that the service keeps consuming. It may exit at an error, but not hang or quit at a rebalance."""
 
 from __future__ import annotations
 
@@ -27,9 +24,7 @@ from barnabas.testing.events import Event
 _AT_ONCE_MS: Final = 500
 _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
-"""A consumer that is silent for this long has given up. No client waits as long by
-default before it rejoins.
-"""
+"""A consumer that is silent for this long has given up. By default, every client rejoins sooner."""
 
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 15_000
@@ -63,8 +58,9 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a group is making progress on a backlog: it has committed part of it, or is still in its first
-    batch.
+    """Whether a group is working through the input that exploration added after the test's body.
+
+    It is if it has committed part of that input, or is still in its first batch.
     """
     backlog, own = run.service.backlog, run.group(group)
     if not backlog or end.kind == "stalled":
@@ -85,9 +81,7 @@ def _without_new_partition(run: Ledger, base: Ledger) -> Unknown | None:
 
 
 def _has_work_left(run: Ledger, group: str) -> bool:
-    """Whether a group has unprocessed input, which includes records that its client fetched but the
-    application never saw.
-    """
+    """Whether a group has unprocessed input, including records fetched but never given to the application."""
     topics = run.roles.topics_of([group])
     if not any(sent.topic in topics for sent in run.after_hit("delivered")):
         return run.is_unread([group])
@@ -96,9 +90,8 @@ def _has_work_left(run: Ledger, group: str) -> bool:
 
 
 def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """Report a consumer that leaves at the fault and never rejoins.
-
-    The time tells this apart from leaving at the end of the test.
+    """Report a consumer that leaves its group or falls silent at the fault, and never rejoins. A consumer
+    that leaves much later is assumed to be closing at the end of the test.
     """
     hit = run.hit
     if (
@@ -137,9 +130,7 @@ def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
 
 
 def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """Report a service that keeps running after the test's body but never reaches zero lag, although the
-    fault is over.
-    """
+    """Report a service that is still running but never reaches zero lag, although the fault is over."""
     end = run.group(group).lag
     if not (end and run.hit and base.service.is_awaited) or base.group(group).lag or run.waiting_group:
         return None
@@ -198,8 +189,9 @@ def _activity(run: Ledger, group: str) -> list[Event]:
 
 
 def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
-    """Return the event at which a member left its group during a backlog, if it then kept working without a
-    commit.
+    """Return the event at which a member left its group during a backlog of added input.
+
+    Return None unless the member then kept working without a commit, as after max.poll.interval.ms.
     """
     moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
     moves = [move for move in moves if since.number < move.number < end.number]
@@ -213,10 +205,7 @@ def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Ev
 
 
 def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a restarted service may still be starting.
-
-    It gets three times as long as it took to join the first time.
-    """
+    """Whether a restarted service may still be starting. It is allowed three times its first startup time."""
     starts = [start for start in run.service.starts if start.number < end.number]
     joins = [move for move in run.group(group).moves if move.kind == "joined" and move.number < end.number]
     if not run.service.exits or (joins and joins[-1].number > run.service.exits[-1].number):
@@ -230,7 +219,7 @@ def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
 
 
 def _may_only_wait(run: Ledger, base: Ledger, group: str, end: Event, pending: int) -> bool:
-    """Whether a silent service may not be stuck.
+    """Whether a service that makes no progress may be healthy and not stuck.
 
     It may be starting, be slow, wait for a transaction, or have only a commit left to do.
     """

@@ -1,4 +1,4 @@
-"""What a property says about a run: it holds, it is violated, or it is unknown."""
+"""The result of checking a run for one guarantee, such as "nothing is lost": holds, violated or unknown."""
 
 from __future__ import annotations
 
@@ -16,32 +16,32 @@ NO_EFFECT: Final = "the service wrote no record, row or request that Barnabas ca
 
 
 class Basis(Enum):
-    """The kind of evidence for a verdict."""
+    """The kind of evidence that a violation rests on, which decides whether it is reported as a bug."""
 
     FAULT = auto()
-    """The ledger shows harm that the fault exposed."""
+    """The recorded events show harm that the injected fault exposed."""
     HABIT = auto()
-    """The service makes this mistake in the baseline too."""
+    """The service makes this mistake in the run without a fault too."""
     FAILED_TEST = auto()
-    """A correct service may do this too, so it is a finding only if the test fails."""
+    """A correct service may do this too, so it is reported as a bug only if the test fails."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """One violation of a property.
+    """One violation of a guarantee in one run, such as a lost record, with its evidence.
 
     Attributes:
         cause: its label, a key of `advice.CAUSES`.
-        subject: the sink, observer, topic, group or API. One finding is reported for each cause and subject.
+        subject: the topic, database, group or API concerned. One bug is reported per cause and subject.
         harm: what it does to the user's data, in one sentence.
         sentence: the evidence; empty if the history says nothing.
         events: the events that prove the violation, with their real names.
-        link: the input topics, separated by `|`, and the sink whose effects the verdict assumes they cause.
-        table: the affected table, if `subject` is an observer.
+        link: the input topics, separated by `|`, and the topic or store assumed to get their output.
+        table: the affected table, if `subject` is a database or another store.
         advice: the fix, where the property's own evidence shows what to change.
         merged: the run's other verdicts that it explains, and which are not reported by themselves.
         record: the input record that shows the violation, if it is known.
-        histories: the histories of the run and of the baseline.
+        histories: the recorded events of this run and of the run without a fault.
     """
 
     cause: str
@@ -60,19 +60,18 @@ class Verdict:
 
 
 class How(StrEnum):
-    """The ways in which an outcome can differ.
-
-    Each value is the first word of an acceptance, such as `repeated`.
+    """The ways in which a run's output can differ from that of a run without a fault. Each value begins a
+    line of the user's `accept` list, as in `repeated,topic=invoices`.
     """
 
     MISSING = auto()
     REPEATED = auto()
     REPLAYED = auto()
-    """An effect was repeated, although the fault did not leave its input unfinished."""
+    """Output was repeated for input that the service had already finished before the fault."""
     EXTRA = auto()
     CHANGED = auto()
     UNCERTAIN = auto()
-    """A violation that depends on an inferred role, which may be wrong."""
+    """A violation that depends on a guess about which clients are the service's and which the test's."""
 
 
 class Difference(NamedTuple):
@@ -95,14 +94,14 @@ class Difference(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Holds:
-    """The ledger shows that the property holds. If effects are missing nonetheless, `note` explains why."""
+    """The run kept the guarantee. If output is missing nonetheless, `note` says where it went."""
 
     note: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """The ledger shows neither that the property holds nor that it is violated.
+    """The run shows neither that a guarantee was kept nor that it was violated.
 
     Attributes:
         is_chance: another run of the same fault may show more.
@@ -116,9 +115,8 @@ class Unknown:
 
 @dataclass(frozen=True, slots=True)
 class Violated:
-    """The property is violated.
-
-    If all verdicts need a failed test and the test passed, the result is `otherwise`.
+    """The run violated a guarantee. If these violations count only when the test fails, and the test passed,
+    `otherwise` is the result instead.
     """
 
     verdicts: Sequence[Verdict]
@@ -130,7 +128,7 @@ Observation = Holds | Unknown | Verdict | None
 
 
 def combine(observations: Iterable[Observation]) -> Result:
-    """Return the worst of the results for the sinks or groups. With no results, the property is unknown."""
+    """Merge one check's results for several topics or groups into the worst. No results give `Unknown`."""
     seen = [observation for observation in observations if observation]
     verdicts = [observation for observation in seen if isinstance(observation, Verdict)]
     doubts = [observation for observation in seen if isinstance(observation, Unknown)]
@@ -155,7 +153,7 @@ def violation(run: Ledger, cause: str, subject: str, *decisive: Event | None, **
 
 
 def link_of(run: Ledger, account: Account) -> tuple[str, str]:
-    """Return the `Verdict.link` for an account: the input topics of its groups, and its sink."""
+    """Return the input topics that feed an output, joined by `|`, and the output's name (`Verdict.link`)."""
     topics = run.roles.topics_of(account.groups)
     return "|".join([topic for topic in topics if topic in run.roles.inputs] or topics), account.sink
 

@@ -1,8 +1,8 @@
-"""Checks the differences in tables and HTTP requests for loss and repetition.
+"""Checks the differences in tables and HTTP requests for lost and duplicated work.
 
-A missing row is a loss, and a second equal row is a duplicate. So is a number that overshot its expected
+A missing row is a loss. A second equal row is a duplicate, and so is a number that overshot its expected
 value. A correct service may leave other differences, such as a higher count of attempts, so those are
-findings only if the test fails.
+reported as bugs only if the test fails.
 """
 
 from __future__ import annotations
@@ -84,10 +84,8 @@ def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
 
 
 def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
-    """Return whether a wrong row is a finding by itself, or needs a failed test.
-
-    It needs one if the service has other effects and the table lacks a row for each record, because the table
-    may be only a log of batches.
+    """Return whether a wrong table row proves a bug by itself, or only if the test fails too. A failed test
+    is needed if the service has other output and the table lacks a row per record, as a log of batches does.
     """
     is_only_effect = len(run.outcome.written) <= 1 and not run.outputs
     has_row_for_each = min(norm.written_count, len(set(norm.rows))) >= len(run.base.inputs)
@@ -131,7 +129,7 @@ def repetitions(run: Ledger, found: TableDifference) -> Iterator[Harm]:
 
 
 def _worst(tables: Iterable[Iterable[Harm]]) -> list[Harm]:
-    """Return one wrong row for each table that has any, preferring one that needs no failed test."""
+    """Return one wrong row per table, preferring a row that proves a bug even if the test passes."""
 
     def needs_test(harm: Harm) -> bool:
         return harm.basis is Basis.FAILED_TEST

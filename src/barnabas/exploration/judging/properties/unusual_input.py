@@ -12,15 +12,11 @@ _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
 _REREADS_MIN: Final = 5
 _LOOPS_MIN: Final = 10
-"""How often a record must be written back to count as a loop. Retry topics also pass a
-record on a few times.
-"""
+"""How often a record must be written back to count as a loop. Retry topics do so a few times too."""
 
 
 def stop(run: Ledger, base: Ledger) -> Verdict | None:
-    """Return evidence that the service is stuck at the unusual input, without relying on the test's
-    assertions.
-    """
+    """Report a service that is stuck at unusual input, without relying on the test's assertions."""
     if run.disturbance.topic not in run.roles.readers:
         return None
     return _growth(run, base) or _at_record(run, base) or _unread_partition(run, base)
@@ -55,9 +51,7 @@ def _growth(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def _at_record(run: Ledger, base: Ledger) -> Verdict | None:
-    """Detect a group that received an inserted record, and then neither committed it nor finished its other
-    work.
-    """
+    """Report a group that received an injected record, such as a tombstone, and never got past it."""
     topic = run.disturbance.topic
     entry = run.topic(topic)
     if not entry.inserted or run.has_all_effects:
@@ -122,9 +116,8 @@ def _unread_partition(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
-    """Attribute a failed test to the service's consumer of the unusual input.
-
-    It is not blamed if it handled the input and another consumer then received it.
+    """Blame a failed test on the service's consumer of the unusual input, such as a tombstone. That consumer
+    is not blamed if it handled the input and another consumer then received it.
     """
     topic = run.disturbance.topic
     readers, entry = run.roles.readers.get(topic), run.topic(topic)

@@ -116,9 +116,7 @@ def _with_tls_if_offered(server: socket.socket, host: str) -> socket.socket:
 
 
 def _snapshot(query: Query) -> Tables | None:
-    """Read all tables in one snapshot, or return None if one is locked or they changed before they were
-    locked.
-    """
+    """Read all tables in one snapshot. Return None if a table is locked or the schema just changed."""
     try:
         catalog = _catalog(query)
         query(_BEGIN)

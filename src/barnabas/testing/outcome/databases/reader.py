@@ -1,7 +1,7 @@
 """Reads all user tables of a database, in one snapshot and without their generated keys.
 
-A driver is imported at the first reading. It gets a connected socket, so no option of the URL can send it
-to another server, and shutting that socket down ends a reading in any state.
+A driver is imported on first use. It gets a connected socket, so no option of the URL can send it to another
+server, and shutting that socket down aborts a read in any state.
 """
 
 import os
