@@ -89,32 +89,33 @@ PROGRAMS = {
         quick_options="--quick --partitions 1000 --fewer-rows",
         installs=True,
         method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
-        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. The clusters"
-        " do not run at the same time, so their runs are not paired. Rates are medians of three"
-        " 1-second runs, and a ratio divides the two medians. For Kafka they follow warm-up runs as"
-        " above, with a minute for the first row and 10 seconds for each other. The Produce rows keep"
-        " one request in flight per connection. Catch-up adds a replica to a partition of about 1 GB."
-        " The 1,000 partitions are idle. Failover is one `kill -9`, timed until every partition has a"
-        " leader; the controller's 9-second session timeout is most of it. All processes share the"
-        " CPUs, which favors the single-threaded broker.",
+        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. The clusters do not"
+        " run at the same time, so their runs are not paired. Rates are medians of three 1-second runs, and"
+        " a ratio divides the two medians. Kafka first warms up until its JIT compilers are idle, for at"
+        " most a minute before the first row and 10 seconds before the others. The Produce rows keep one"
+        " request in flight per connection. Catch-up adds a replica to a partition of about 1 GB. The 1,000"
+        " partitions are idle. Failover is one `kill -9`, timed until every partition has a leader; the"
+        " controller's 9-second session timeout is most of it. All processes share the CPUs, which favors"
+        " the single-threaded broker.",
     ),
     "bulk-reads": Program(
         title="The limits of catching up",
         module="benchmarks.bulk_reads",
         quick_options="--rounds 1",
-        method="Four connections repeat the fetch of 12 partitions of 170 KB. The bare server parses nothing,"
-        " and sends a stored response with one `sendfile` call on a thread for each connection. The small"
-        " fetches come at 1,000 a second in plaintext. There are nine rounds of half a second.",
+        method="Four connections repeatedly fetch 170 KB from each of 12 partitions. Barnabas is compared"
+        " with a bare server that parses nothing, and sends a stored response with one `sendfile` call on a"
+        " thread for each connection. For the p99, another client sends 1,000 small plaintext fetches a"
+        " second. There are nine rounds of half a second.",
     ),
     "links": Program(
         title="Far and slow links",
         module="benchmarks.links",
         runs_on_request=True,
         quick_options="--seconds 10",
-        method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions, once,"
-        " timed from its launch. Each has a network namespace and a link of its own, limited by `tc tbf` or"
-        " delayed by a relay. Autotuned means that Kafka's two `socket.*.buffer.bytes` are -1, the default of"
-        " Barnabas. Kafka has no warm-up. This needs root.",
+        method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions,"
+        " once, timed from its launch. Each consumer has a network namespace and a link of its own, limited"
+        " by `tc tbf` or delayed by a relay. Autotuned means that Kafka's two `socket.*.buffer.bytes` are"
+        " -1, the default of Barnabas. Kafka has no warm-up. This needs root.",
     ),
     "test-brokers": Program(
         title="Test brokers",
@@ -122,16 +123,18 @@ PROGRAMS = {
         options="--rounds 9 --brokers 300",
         quick_options="--rounds 1 --brokers 10",
         method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
-        " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
-        " 300 small tests run, each on a new broker, to show whether the test process or the helper grows.",
+        " until Metadata lists all brokers. A process's first test broker or cluster also waits for the"
+        " helper process that forks brokers. Then 300 small tests run, each on a new broker, to show whether"
+        " the test process or the helper grows.",
     ),
     "test-libraries": Program(
         title="Test libraries",
         module="benchmarks.testing_libraries",
         runs_on_request=True,
         quick_options="--rounds 2",
-        method="A Python, a Java, a Go and a Node.js process take turns to start a broker, each until the"
-        " call returns. The first also starts the test server and its helper. Later is the median of 40.",
+        method="A Python, a Java, a Go and a Node.js process take turns to start a broker, timed until the"
+        " call returns. The first call also starts the background processes that launch brokers. Later is"
+        " the median of the next 40 calls.",
     ),
     "registry": Program(
         title="Schema registry",
@@ -139,28 +142,29 @@ PROGRAMS = {
         options="--rounds 9 --schemas 2000",
         quick_options="--rounds 1 --schemas 200",
         method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
-        " looked up by id among 100 and among 2,000. Avro schemas of 33 KB are registered after a stored"
-        " history, and a registered schema is looked up while four clients register schemas of 100 KB.",
+        " looked up by id among 100 and among 2,000. Avro schemas of 33 KB are registered in subjects that"
+        " have 3 or 300 versions. Finally, a registered schema is looked up while four clients register"
+        " schemas of 100 KB.",
     ),
     "tiered": Program(
         title="Tiered storage",
         module="benchmarks.tiered",
         options="--mib 512",
         quick_options="--mib 512 --rounds 1",
-        method="MinIO on loopback holds a topic of 512 MiB, twice the cache. A scan in fetches of 1 MiB"
-        " is compared with one GET of an object of the same size, first directly and then through a proxy"
-        " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. The rounds"
-        " are long, so there are only three. Store, proxy, broker and client share the CPUs, and a scan"
-        " also verifies checksums and sends the bytes through a second socket.",
+        method="MinIO on loopback holds a topic of 512 MiB, twice the broker's download cache. A scan in"
+        " fetches of 1 MiB is compared with one GET of an object of the same size, first directly and then"
+        " through a proxy that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a"
+        " second. To save time, there are only three rounds. Store, proxy, broker and client share the CPUs,"
+        " and a scan also verifies checksums and sends the bytes through a second socket.",
     ),
     "security": Program(
         title="ACLs and quotas",
         module="benchmarks.security",
         options="--seconds 20",
         quick_options="--seconds 5",
-        method="Two brokers run side by side; ratios are medians of nine alternating rounds."
-        " Half of the ACLs are prefixes, and decisions are cached, so the first rows measure cache"
-        " hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
+        method="A Barnabas with ACLs or quotas is compared with one without; ratios are medians of nine"
+        " alternating rounds. Half of the ACLs are prefixes, and decisions are cached, so the first rows"
+        " measure cache hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
         " while another client sends 1,000 small fetches a second.",
     ),
     "scrub": Program(
@@ -168,9 +172,9 @@ PROGRAMS = {
         module="benchmarks.scrub",
         options="--rounds 6 --seconds 0.3",
         quick_options="--rounds 1 --seconds 0.1",
-        method="Two brokers hold 200 MB in the page cache. One scrubs without a break at the default rate,"
-        " and the other never. Ratios are medians of six alternating 0.3-second rounds of the application"
-        " traffic, during which the other broker is suspended.",
+        method="Two brokers hold 200 MB in the page cache. One continuously scrubs (verifies) its logs at"
+        " the default rate, and the other never does. Ratios are medians of six alternating 0.3-second"
+        " rounds of the application traffic, during which the other broker is suspended.",
     ),
     "backup": Program(
         title="Backups",
@@ -194,8 +198,9 @@ PROGRAMS = {
         module="benchmarks.console",
         options="--rounds 3",
         quick_options="--parked 100 --rounds 1",
-        method="One client sends 2,000 small fetches a second while 10,000 others are parked."
-        " A round lasts 4 seconds, so there are only three. The Fetches page is measured as"
-        " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
+        method="The table gives the latency of a client that sends 2,000 small fetches a second, while"
+        " 10,000 other fetches are parked. Each row is measured three times, for 4 seconds. The console's"
+        " Fetches page is opened in two ways. A script sends only the page's HTTP requests, to imitate a"
+        " browser on another machine. Then Chromium shows the page, sharing the broker's CPUs.",
     ),
 }

@@ -182,7 +182,8 @@ def readme_section(results: Results, carried_links: str = "") -> str:
     count = results.about().get("Hardware", "").partition(" x ")[0]
     cores = "two " if count == "2" else count and f"{count} "
     introduction = (
-        f"A single node of each in one run. Clients and brokers shared the machine's {cores}cores."
+        "One Barnabas node and one Apache Kafka node were compared in one run. Clients and brokers shared"
+        f" the machine's {cores}cores."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
         + " Clients have default settings. The rates are for 12 partitions, after Kafka's JIT compiler had"
         + " warmed up. A ratio is the median over alternating, paired rounds. The parentheses and ± give"

@@ -83,8 +83,8 @@ LIBRDKAFKA = Workload(
 )
 JAVA = Workload(
     title="Java client",
-    method="The same producer and consumer group on Apache Kafka's Java client, whose producer is idempotent"
-    " by default. One client JVM serves all runs.",
+    method="The librdkafka benchmark is repeated with Apache Kafka's Java client, whose producer is"
+    " idempotent by default. One client JVM serves all runs.",
     metrics=METRICS,
     cases=cases(java=True),
     repeated_cases=REPEATED,
@@ -93,8 +93,9 @@ JAVA = Workload(
 )
 JAVA_COMMITS = Workload(
     title="Java consumers that commit after each poll",
-    method="The same Java clients on 12 partitions. Each consumer calls `commitSync` with the offsets of"
-    " every poll that returns records, as Spring's listeners do by default. CPU is per produced record.",
+    method="A Java producer and Java consumers use 12 partitions. Each consumer calls `commitSync` with the"
+    " offsets of every poll that returns records, as Spring's listeners do by default. CPU is per produced"
+    " record.",
     metrics=METRICS,
     cases={
         "One group": partial(pipeline, java=True, setting="committing.groups=1"),
@@ -108,10 +109,10 @@ JAVA_COMMITS = Workload(
 )
 LATENCY = Workload(
     title="End-to-end latency",
-    method="The librdkafka program produces to 12 partitions at a fixed rate. Latency runs from the time a"
-    " record was scheduled until the consumer receives it, so a stall counts for every record that it delays."
-    " With default settings it includes the producer's linger of 5 ms. There is no ratio if a broker delivers"
-    f" less than {SUSTAINED_SHARE:.0%} of the rate.",
+    method="A librdkafka client produces to 12 partitions at a fixed rate. Latency runs from the time a"
+    " record was scheduled until the consumer receives it, so a stall counts for every record that it"
+    " delays. With default settings it includes the producer's linger of 5 ms. There is no ratio if a broker"
+    f" delivers less than {SUSTAINED_SHARE:.0%} of the rate.",
     metrics=LATENCIES,
     cases={
         "1,000 records/s, linger.ms=0": partial(pipeline, rate=1_000, setting="linger.ms=0"),

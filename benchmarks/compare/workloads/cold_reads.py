@@ -49,9 +49,9 @@ def beside_reader(broker: Broker, *, cold: bool) -> Iterator[Measure]:
 
 WORKLOAD = Workload(
     title="Cold reads",
-    method="The raw generator fetches one small batch 1,000 times a second while a Python client reads a"
-    " backlog of 250 MB repeatedly, 1 MiB per fetch. A backlog on disk is evicted from the page"
-    " cache before each pass; the host of a virtual machine may still cache it.",
+    method="A C client fetches one small batch 1,000 times a second while a Python client reads a backlog of"
+    " 250 MB repeatedly, 1 MiB per fetch. A backlog on disk is evicted from the page cache before each pass;"
+    " the host of a virtual machine may still cache it.",
     metrics={"reader_mb_per_s": "Backlog MB/s", "p99_us": "Small fetch p99 µs"},
     cases={
         "Backlog in the page cache": partial(beside_reader, cold=False),

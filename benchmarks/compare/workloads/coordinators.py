@@ -59,13 +59,12 @@ def compaction(broker: Broker) -> Iterator[Measure]:
 WORKLOAD = Workload(
     title="Transactions and groups",
     method="A Python client repeats each exchange, and checks every response. The client limits the rate, so"
-    " only CPU is compared."
-    f" Kafka's warm-up ends only after {IDLE_RUNS} runs with an idle compiler."
-    " Each producer has a connection and a request in flight, and all commit for one group. A transaction"
-    " writes ten records to each partition and commits an offset for each. KIP-848 members share 1,000"
-    " partitions and send heartbeats until the group has settled, with"
-    " `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12 offsets of each"
-    " group.",
+    f" only CPU is compared. Kafka's warm-up ends only after {IDLE_RUNS} runs in which its JIT compiler is"
+    " idle. Each producer has a connection and a request in flight, and all commit for one group. A"
+    " transaction writes ten records to each partition and commits an offset for each. KIP-848 members share"
+    " 1,000 partitions and send heartbeats until the group has settled, with"
+    " `consumer.assignment.interval.ms=0`. The lag exporter finds and describes each group, and reads its 12"
+    " offsets.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={
         **{

@@ -168,8 +168,8 @@ APPLICATION_TRAFFIC = Workload(
 )
 VARIATIONS = Workload(
     title="Partitions, codecs, idempotence and offset commits",
-    method="The same generator and checks. Each idempotent connection has its own producer id. Commits"
-    " come from 16 connections.",
+    method="The generator and checks are those of Application traffic. Each idempotent connection has its"
+    " own producer id. Commits come from 16 connections.",
     metrics=METRICS,
     cases={
         "Produce, 100 partitions of 10 records": partial(produce, Produce(100, 10)),
@@ -194,9 +194,9 @@ VARIATIONS = Workload(
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
     title="Other Produce, ListOffsets and Fetch requests",
-    method="The same generator and checks. Produce requests have 12 partitions of 10 records. In the first"
-    " case each connection continues a transaction of its own. The 2 KB batches were appended one request at"
-    " a time.",
+    method="The generator and checks are those of Application traffic. Produce requests have 12 partitions"
+    " of 10 records. In the first case each connection continues a transaction of its own. The 2 KB batches"
+    " were appended one request at a time.",
     metrics=METRICS,
     cases={
         "Produce inside a transaction": partial(produce, Produce(12, 10), of_producer=transactional),
@@ -218,7 +218,7 @@ FEATURES = Workload(
 IDLE = Fetch(500, records=1, connections=1, offset=1)
 FETCH_PATH = Workload(
     title="TLS and fetch sessions",
-    method="The raw generator repeats two of the application fetches over TLS. Then one connection polls"
+    method="Two Fetch cases of Application traffic are repeated over TLS. Then one connection polls"
     " partitions that have no new records.",
     metrics=METRICS,
     cases={

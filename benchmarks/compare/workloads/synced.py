@@ -90,10 +90,11 @@ def lone_producer(setting: str, broker: Broker) -> Iterator[Measure]:
 
 RAW = Workload(
     title="Synced Produce",
-    method="The same generator and checks, on a topic with `flush.messages=1`. Each producer is a connection"
-    " with one request in flight. The limit is a bare loop without a broker, run after each of Barnabas's"
-    " rounds: it appends one request of every connection with one write to each file, and then syncs the"
-    " files one after another. A broker that syncs files in parallel can exceed it.",
+    method="The generator and checks are those of Application traffic, on a topic with `flush.messages=1`."
+    " Each producer is a connection with one request in flight. The Limit column is the rate of a loop"
+    " without a broker, run after each of Barnabas's rounds: it appends one request of every connection with"
+    " one write to each file, and then syncs the files one after another. A broker that syncs files in"
+    " parallel can exceed it.",
     metrics=raw.METRICS,
     own_metrics={"limit_per_s": "Limit, requests/s", "limit_share": "Barnabas / limit"},
     cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()},
@@ -106,9 +107,9 @@ RAW = Workload(
 )
 SLOW_DISK = Workload(
     title="Synced Produce on a simulated slow disk",
-    method=f"The same, while a preloaded library makes each `fsync` and `fdatasync` of both brokers first"
-    f" sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network storage. A round"
-    " fails if responses arrive faster than that allows.",
+    method="Synced Produce is repeated while a preloaded library makes each `fsync` and `fdatasync` of both"
+    f" brokers first sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network"
+    " storage. A round fails if responses arrive faster than that allows.",
     metrics=raw.METRICS,
     cases={
         name: partial(on_slow_disk, SHAPES[name])
@@ -132,8 +133,7 @@ LONE_PRODUCER = Workload(
 )
 JAVA = Workload(
     title="Java client, synced",
-    method="The same Java producer and consumer group with default settings, on a topic with"
-    " `flush.messages=1`.",
+    method="A Java producer and consumer group with default settings use a topic with `flush.messages=1`.",
     metrics=clients.METRICS,
     cases={"12 partitions": partial(clients.pipeline, java=True, configs=CONFIGS)},
     warm_up_s=10,
