@@ -5,15 +5,18 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
+from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
+from harness.wire import Wire
 from tests.cluster import requests
 from tests.support.globbing import files
 
@@ -53,6 +56,21 @@ def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_p
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         append(wire, BATCHES[9:], 15)
         assert list(wire.scan("t")) == [batch[16:] for batch in BATCHES]
+
+
+@pytest.mark.extended
+def test_the_guides_options_keep_expired_records_although_their_topic_sets_a_retention(tmp_path):
+    prompt = {"log.initial.task.delay.ms": "100", "log.retention.check.interval.ms": "100"}
+    advised = prompt | dict(re.findall(r"--override ([\w.]+)=([-\d]+)", PAGE.read_text()))
+    with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", retention_ms="1")
+        assert wire.produce("t", BATCHES[0]).error_code == 0
+    run(BACK_UP + RESTORE, broker.data_dir)
+    with BarnabasBroker(tmp_path, overrides=advised) as broker, Wire(broker.port) as wire:
+        time.sleep(2)
+        assert bytes(wire.fetch("t", 0).records)[16:] == BATCHES[0][16:]
+    with BarnabasBroker(tmp_path, overrides=prompt) as broker, Wire(broker.port) as wire:
+        wait_until(lambda: wire.fetch("t", 0).error_code, "retention without those options")
 
 
 @pytest.mark.extended
