@@ -1,7 +1,7 @@
 """The areas of the slow tests, which `./dev test --area NAME` runs one at a time.
 
-Each must take at most 20 minutes on two cores, except `machine`, which is emulated. Tests of one group in
-conftest.py run one after another, so tests/interop needs several areas.
+docs/internals/testing.md gives the minutes that each takes. Tests of one group in conftest.py run one after
+another, so tests/interop needs several areas.
 """
 
 from pathlib import Path

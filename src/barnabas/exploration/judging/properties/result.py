@@ -78,9 +78,10 @@ class Difference(NamedTuple):
     """One way in which one topic, table or column differs from the runs without a fault.
 
     Attributes:
-        subject: the topic, or the observer of `table`.
+        subject: the topic, or the name of the database or other store that has `table`.
         is_lacking: something is missing, so the difference may vanish if the service does more work.
-        roles: the role options that would remove the doubt, each as ROLE=PATTERN.
+        roles: if the difference rests on a guess whether a client is the test's or the service's, the
+            values of `--role` that would replace the guess, each as ROLE=PATTERN.
     """
 
     how: How
