@@ -90,13 +90,13 @@ PROGRAMS = {
         installs=True,
         method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
         " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. The clusters do not"
-        " run at the same time, so their runs are not paired. Rates are medians of three 1-second runs, and"
-        " a ratio divides the two medians. Kafka first warms up until its JIT compilers are idle, for at"
-        " most a minute before the first row and 10 seconds before the others. The Produce rows keep one"
-        " request in flight per connection. Catch-up adds a replica to a partition of about 1 GB. The 1,000"
+        " run at the same time, so their runs are not paired. Rates are medians of three 1-second runs, and a"
+        " ratio divides the two medians. Kafka first warms up until its JIT compilers are idle, for at most a"
+        " minute before the first case and 10 seconds before the others. The Produce cases keep one request"
+        " in flight per connection. Catch-up adds a replica to a partition of about 1 GB. The 1,000"
         " partitions are idle. Failover is one `kill -9`, timed until every partition has a leader; the"
-        " controller's 9-second session timeout is most of it. All processes share the CPUs, which favors"
-        " the single-threaded broker.",
+        " controller's 9-second session timeout is most of it. All processes share the CPUs, which favors the"
+        " single-threaded broker.",
     ),
     "bulk-reads": Program(
         title="The limits of catching up",
@@ -104,28 +104,28 @@ PROGRAMS = {
         quick_options="--rounds 1",
         method="Four connections repeatedly fetch 170 KB from each of 12 partitions. Barnabas is compared"
         " with a bare server that parses nothing, and sends a stored response with one `sendfile` call on a"
-        " thread for each connection. For the p99, another client sends 1,000 small plaintext fetches a"
-        " second. There are nine rounds of half a second.",
+        " thread for each connection. The p99 latency is that of another client, which sends 1,000 small"
+        " plaintext fetches a second. There are nine rounds of half a second.",
     ),
     "links": Program(
         title="Far and slow links",
         module="benchmarks.links",
         runs_on_request=True,
         quick_options="--seconds 10",
-        method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions,"
-        " once, timed from its launch. Each consumer has a network namespace and a link of its own, limited"
-        " by `tc tbf` or delayed by a relay. Autotuned means that Kafka's two `socket.*.buffer.bytes` are"
-        " -1, the default of Barnabas. Kafka has no warm-up. This needs root.",
+        method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions, once,"
+        " timed from its launch. Each consumer has a network namespace and a link of its own, limited by `tc"
+        " tbf` or delayed by a relay. Autotuned means that Kafka's two `socket.*.buffer.bytes` are -1, the"
+        " default of Barnabas. Kafka has no warm-up. The benchmark needs root.",
     ),
     "test-brokers": Program(
         title="Test brokers",
         module="benchmarks.testing_kit",
         options="--rounds 9 --brokers 300",
         quick_options="--rounds 1 --brokers 10",
-        method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
-        " until Metadata lists all brokers. A process's first test broker or cluster also waits for the"
+        method="`barnabas serve`, a test broker and a three-broker test cluster take turns to start, each"
+        " timed until Metadata lists all brokers. A process's first test broker or cluster also waits for the"
         " helper process that forks brokers. Then 300 small tests run, each on a new broker, to show whether"
-        " the test process or the helper grows.",
+        " the test process or the helper leaks resources.",
     ),
     "test-libraries": Program(
         title="Test libraries",
@@ -133,15 +133,15 @@ PROGRAMS = {
         runs_on_request=True,
         quick_options="--rounds 2",
         method="A Python, a Java, a Go and a Node.js process take turns to start a broker, timed until the"
-        " call returns. The first call also starts the background processes that launch brokers. Later is"
-        " the median of the next 40 calls.",
+        " call returns. The first call also starts the background processes that launch brokers. The Later"
+        " column is the median of the next 40 calls.",
     ),
     "registry": Program(
         title="Schema registry",
         module="benchmarks.schema_registry",
         options="--rounds 9 --schemas 2000",
         quick_options="--rounds 1 --schemas 200",
-        method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
+        method="A test broker with a registry and `barnabas serve` take turns to start. Then schemas are"
         " looked up by id among 100 and among 2,000. Avro schemas of 33 KB are registered in subjects that"
         " have 3 or 300 versions. Finally, a registered schema is looked up while four clients register"
         " schemas of 100 KB.",
@@ -153,9 +153,10 @@ PROGRAMS = {
         quick_options="--mib 512 --rounds 1",
         method="MinIO on loopback holds a topic of 512 MiB, twice the broker's download cache. A scan in"
         " fetches of 1 MiB is compared with one GET of an object of the same size, first directly and then"
-        " through a proxy that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a"
-        " second. To save time, there are only three rounds. Store, proxy, broker and client share the CPUs,"
-        " and a scan also verifies checksums and sends the bytes through a second socket.",
+        " through a proxy that delays each GET by 50 ms. The p99 latency is that of another client's 1,000"
+        " small local fetches a second. To save time, there are only three rounds. Store, proxy, broker and"
+        " client share the CPUs, and a scan also verifies checksums and sends the bytes through a second"
+        " socket.",
     ),
     "security": Program(
         title="ACLs and quotas",
@@ -163,7 +164,7 @@ PROGRAMS = {
         options="--seconds 20",
         quick_options="--seconds 5",
         method="A Barnabas with ACLs or quotas is compared with one without; ratios are medians of nine"
-        " alternating rounds. Half of the ACLs are prefixes, and decisions are cached, so the first rows"
+        " alternating rounds. Half of the ACLs are prefixes, and decisions are cached, so the ACL cases"
         " measure cache hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
         " while another client sends 1,000 small fetches a second.",
     ),
@@ -172,9 +173,9 @@ PROGRAMS = {
         module="benchmarks.scrub",
         options="--rounds 6 --seconds 0.3",
         quick_options="--rounds 1 --seconds 0.1",
-        method="Two brokers hold 200 MB in the page cache. One continuously scrubs (verifies) its logs at"
-        " the default rate, and the other never does. Ratios are medians of six alternating 0.3-second"
-        " rounds of the application traffic, during which the other broker is suspended.",
+        method="Two brokers hold 200 MB in the page cache. One continuously scrubs (verifies) its logs at the"
+        " default rate, and the other never does. Ratios are medians of six alternating 0.3-second rounds of"
+        " the application traffic, during which the broker not being measured is suspended.",
     ),
     "backup": Program(
         title="Backups",
@@ -182,7 +183,7 @@ PROGRAMS = {
         quick_options="--quick",
         method="A running broker with 16 KB batches in the page cache is backed up once to the same disk. The"
         " plain copy is `cp -a` and `sync -f`, which verify nothing. The pause is the longest round trip of a"
-        " client that asks every 5 ms during the backup.",
+        " client that sends ApiVersions every 5 ms during the backup.",
     ),
     "search": Program(
         title="Finding a record",

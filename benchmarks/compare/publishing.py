@@ -171,8 +171,8 @@ def readme_section(results: Results, carried_links: str = "") -> str:
     if any(row[2].startswith("0 records") for row in far_consumer(results, carried_links)):
         notes.append(
             "Apache Kafka delivers 0 records to the consumer that is 50 ms away because a full response takes"
-            " longer than the client's timeout, and [Barnabas then sends smaller ones]"
-            "(docs/concepts/fetch.md#slow-links)."
+            " longer than the client's timeout. After two timeouts, [Barnabas sends smaller"
+            " responses](docs/concepts/fetch.md#slow-links)."
         )
     if carried_links:
         notes.append("The consumer that is 50 ms away was measured in a run of its own.")

@@ -26,15 +26,14 @@ METHOD = (
     " runs or machines. Each broker's figure is the median of its rounds, and ± is half the width of the same"
     " kind of interval. CPU is the user and system time of the broker and its child processes, without the"
     " JVM's compiler threads.",
-    f"A case gets up to {ROUNDS} rounds within a fixed time. A case whose rounds take long, such as one that"
-    f" creates a topic or starts clients for each, gets fewer, down to {ROUNDS_MIN}. Where a section has"
-    f" fewer than {ROUNDS_MIN} rounds, the interval is only their range, and is less certain than"
-    f" {CONFIDENCE:.0%}.",
+    f"A case gets up to {ROUNDS} rounds within a fixed time. A slow case, such as one that creates a topic or"
+    f" starts clients in every round, gets fewer, down to {ROUNDS_MIN}. Where a section has fewer than"
+    f" {ROUNDS_MIN} rounds, the interval is only their range, and is less certain than {CONFIDENCE:.0%}.",
     "The sections before Sustained load run in this page's order, without restarting either broker. Before"
-    " each case Barnabas gets one warm-up run, and Apache Kafka runs the case until its JIT compiler has"
-    f" used at most {JIT_SHARE_MAX:.0%} of a core over {IDLE_RUNS} runs of a second. † marks a case in which"
-    " the warm-up time ran out first, and the compiler was still busy in the measured rounds; its ratios may"
-    " favor Barnabas. A run without warm-up (`--quick`) gives no ratios for these cases.",
+    " each case Barnabas gets one warm-up run, and Apache Kafka runs the case until its JIT compiler has used"
+    f" at most {JIT_SHARE_MAX:.0%} of a core over {IDLE_RUNS} runs of a second. † marks a case in which the"
+    " warm-up time ran out first, and the compiler was still busy in the measured rounds; its ratios may"
+    " favor Barnabas. A run without warm-up (`--quick`) gives no ratios for cases that need warm-up.",
 )
 
 AIM = "; the aim is 2"

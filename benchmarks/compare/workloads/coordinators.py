@@ -58,11 +58,11 @@ def compaction(broker: Broker) -> Iterator[Measure]:
 
 WORKLOAD = Workload(
     title="Transactions and groups",
-    method="A Python client repeats each exchange, and checks every response. The client limits the rate, so"
-    f" only CPU is compared. Kafka's warm-up ends only after {IDLE_RUNS} runs in which its JIT compiler is"
-    " idle. Each producer has a connection and a request in flight, and all commit for one group. A"
-    " transaction writes ten records to each partition and commits an offset for each. KIP-848 members share"
-    " 1,000 partitions and send heartbeats until the group has settled, with"
+    method="A Python client repeats each case's requests, and checks every response. The client limits the"
+    f" rate, so only CPU is compared. Kafka's warm-up ends only after {IDLE_RUNS} runs in which its JIT"
+    " compiler is idle. Each producer has a connection and a request in flight, and all commit offsets for"
+    " one group. A transaction writes ten records to each partition and commits an offset for each. KIP-848"
+    " members share 1,000 partitions and send heartbeats until the group has settled, with"
     " `consumer.assignment.interval.ms=0`. The lag exporter finds and describes each group, and reads its 12"
     " offsets.",
     metrics={"unit_cpu_ms": "CPU ms"},

@@ -73,9 +73,9 @@ WORKLOAD = Workload(
     method="Startup runs from launching the process with an empty log directory (already formatted for Apache"
     " Kafka) to the first Metadata response. Resident memory is read one second later. The broker then"
     " receives 500 MB in 16 KB batches on 12 partitions and is killed. The restart lasts until each partition"
-    " serves a fetch, with the logs in the page cache. Apache Kafka's includes a wait for the killed broker's"
-    " controller session to expire. The console and the metrics share a second process; their memory is read"
-    " after one page and one scrape.",
+    " serves a fetch, with the logs in the page cache. Apache Kafka's restart includes a wait for the killed"
+    " broker's controller session to expire. The console and the metrics share a second process; their memory"
+    " is read after one page view and one scrape.",
     metrics={
         "startup_s": "Startup, s",
         "idle_mb": "Idle memory, MB",

@@ -108,10 +108,10 @@ WORKLOAD = Workload(
     title="Offset lookups by time",
     method="A Python client repeats a ListOffsets request for all partitions of a topic, and checks every"
     " offset and timestamp. Each partition holds one batch, whose records are a millisecond apart. Batch"
-    " sizes are before compression. One lookup asks for the middle record, and three lookups ask for the"
-    " quartiles. The uncached partitions instead have five batches of 100 records, so that their indexes are"
-    " needed. Their files are evicted from the page cache before each request, and the broker must then read"
-    " from the disk. The indexes that Kafka has mapped into memory cannot be evicted.",
+    " sizes are before compression. A single lookup asks for the middle record's timestamp; the three-lookup"
+    " case asks for the quartiles. The uncached partitions instead have five batches of 100 records, so that"
+    " their indexes are needed. Their files are evicted from the page cache before each request, and the"
+    " broker must then read from the disk. The indexes that Kafka has mapped into memory cannot be evicted.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={name: partial(lookups, shape) for name, shape in SHAPES.items()},
     warm_up_s=80,

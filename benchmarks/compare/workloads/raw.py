@@ -168,7 +168,7 @@ APPLICATION_TRAFFIC = Workload(
 )
 VARIATIONS = Workload(
     title="Partitions, codecs, idempotence and offset commits",
-    method="The generator and checks are those of Application traffic. Each idempotent connection has its"
+    method="Requests are sent and verified as under Application traffic. Each idempotent connection has its"
     " own producer id. Commits come from 16 connections.",
     metrics=METRICS,
     cases={
@@ -194,7 +194,7 @@ VARIATIONS = Workload(
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
     title="Other Produce, ListOffsets and Fetch requests",
-    method="The generator and checks are those of Application traffic. Produce requests have 12 partitions"
+    method="Requests are sent and verified as under Application traffic. Produce requests have 12 partitions"
     " of 10 records. In the first case each connection continues a transaction of its own. The 2 KB batches"
     " were appended one request at a time.",
     metrics=METRICS,

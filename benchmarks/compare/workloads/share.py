@@ -59,8 +59,8 @@ def queue(broker: Broker, *, workers: int, batch: int = 0, per_poll: int = 500) 
 THROUGHPUT = Workload(
     title="Share groups: throughput",
     method="Java share consumers with implicit acknowledgement drain a backlog of 100-byte records from one"
-    " partition. Every record must arrive once. With the default of 500 records per poll, each batch holds"
-    " 100 records; otherwise it holds one.",
+    " partition. Every record must arrive once. Batches hold 100 records when a poll takes 500 (the default),"
+    " and one record when a poll takes one.",
     metrics={"records_per_s": "Records/s", "record_cpu_us": "CPU µs/record"},
     cases={
         "1 worker, 1 per poll": partial(queue, workers=1, batch=1, per_poll=1),

@@ -74,10 +74,10 @@ def rebalances(broker: Broker, *, replaced: int, has_endpoints: bool = False) ->
 
 WORKLOAD = Workload(
     title="Streams groups",
-    method=f"{MEMBERS} members, {THREADS} per process, share {TASKS} stateful tasks, each with one standby."
-    " A Python client sends their heartbeats in turn until the group has settled, without an assignment"
-    " interval or initial delay. The broker is otherwise idle, so the longest heartbeat of a round bounds"
-    " its pauses.",
+    method=f"{MEMBERS} members, {THREADS} per process, share {TASKS} stateful tasks, each with one standby. A"
+    " Python client sends their heartbeats in turn until the group has settled, without an assignment"
+    " interval or initial delay. The broker is otherwise idle, so it never pauses for longer than the slowest"
+    " heartbeat takes.",
     metrics={"unit_cpu_ms": "CPU ms", "longest_ms": "Longest heartbeat, ms"},
     cases={
         "Restart one member": partial(rebalances, replaced=1),

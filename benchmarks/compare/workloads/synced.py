@@ -90,7 +90,7 @@ def lone_producer(setting: str, broker: Broker) -> Iterator[Measure]:
 
 RAW = Workload(
     title="Synced Produce",
-    method="The generator and checks are those of Application traffic, on a topic with `flush.messages=1`."
+    method="Requests are sent and verified as under Application traffic, on a topic with `flush.messages=1`."
     " Each producer is a connection with one request in flight. The Limit column is the rate of a loop"
     " without a broker, run after each of Barnabas's rounds: it appends one request of every connection with"
     " one write to each file, and then syncs the files one after another. A broker that syncs files in"
@@ -109,7 +109,7 @@ SLOW_DISK = Workload(
     title="Synced Produce on a simulated slow disk",
     method="Synced Produce is repeated while a preloaded library makes each `fsync` and `fdatasync` of both"
     f" brokers first sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network"
-    " storage. A round fails if responses arrive faster than that allows.",
+    " storage. A round fails if responses arrive faster than the sleep allows.",
     metrics=raw.METRICS,
     cases={
         name: partial(on_slow_disk, SHAPES[name])
