@@ -33,11 +33,14 @@ class PassedTest:
     """A test or command that has passed without a fault.
 
     Attributes:
-        histories, seen: the histories and request counts of the passing run.
-        rerun: runs the test again. It may end the run as a failure once its last argument returns True.
+        histories: the events that each broker or cluster recorded in the passing run.
+        seen: the request counts of the passing run.
+        rerun: runs the test again, with a fault or without. Its last argument is an optional function that
+            says whether the events so far already decide the result. If they do, `rerun` may fail the run
+            early.
         show: prints a line while the runs are under way.
         terminal: the terminal for a progress line, if there is one.
-        is_one_test: no other test writes to its brokers.
+        is_one_test: the brokers serve a single test. False for a command, which may run a whole test suite.
     """
 
     histories: Sequence[History]

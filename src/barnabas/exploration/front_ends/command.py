@@ -47,10 +47,13 @@ class Runs:
     """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
     Attributes:
-        trial: the latest run's `SharedTrial`. Runs on other threads use a copy of this object.
+        trial: passes the latest run's fault to the brokers that the command starts, and collects their
+            results. Parallel runs each use their own copy of `Runs`, so that they do not share this
+            attribute.
         is_hit: the fault affected a request.
         seen: the brokers' request counts by API.
-        spare: a broker that all later runs reuse, if the command only talks to brokers that it starts itself.
+        spare: set if the command ignores the broker that it is given, and starts its own. All later runs are
+            then given this one broker, to save starting a fresh one.
     """
 
     make: Callable[[], KafkaBase]
@@ -128,9 +131,10 @@ class Runs:
             yield kafka, (variables if self.services else proxied) | {shared_trial.VARIABLE: str(directory)}
 
     def collect(self, kafka: KafkaBase) -> None:
-        """After the command has ended, stop the services and gather the results of the run.
+        """After the command has ended, stop the services and gather the results from all brokers.
 
-        This sets `is_hit`, `seen`, `histories` and the results in `trial`.
+        This sets `is_hit` (whether the fault affected a request), `seen` (the request counts) and `histories`
+        (the recorded events). It also loads the reports of the brokers that the command started into `trial`.
         """
         for service in kafka.hooks.services:
             service.stop()

@@ -63,14 +63,19 @@ class _Run:
 
 @dataclass(slots=True, kw_only=True)
 class _Test:
-    """The exploration of one test. `explore` and `replay` return why it fails, or None.
+    """The exploration of one test that a library in another language runs, such as the one for JUnit.
+
+    The methods `explore` and `replay` run on their own thread, and talk to the library through two queues.
+    Each returns a failure message for the test, or None if the test passes.
 
     Attributes:
-        steps: the queue of responses or errors for the library.
-        endings: the queue of each run's failure and details from the library. None abandons the exploration.
+        steps: the queue to the library. An item is a request to run the test, the final result, or an error.
+        endings: the queue from the library. An item is one run's failure message (None if it passed) and
+            details. A bare None abandons the exploration.
         run: the run in progress.
-        seen, brokers: the request counts and brokers of the latest run.
-        tried: how many faults hit a request.
+        seen: the request counts of the latest run.
+        brokers: how many brokers or clusters the latest run started.
+        tried: how many faults affected a request.
     """
 
     name: str
@@ -280,7 +285,10 @@ class Explorations:
 
     @contextmanager
     def including(self, kafka: KafkaBase) -> Iterator[None]:
-        """Make a started broker part of the run that is under way."""
+        """Apply the current run's fault to a broker that the test has started, and record its events.
+
+        Both last until the `with` block ends. This does nothing if no run of the test is in progress.
+        """
         if not (run := (test := self._test) and test.run):  # a thread that outlived its run
             yield
             return

@@ -1,4 +1,8 @@
-"""Implements `testing/plugin.py`. Each front end is imported on demand, since one needs pytest."""
+"""The entry points through which test brokers start exploration. `testing/plugin.py` defines the interface.
+
+The functions import their implementations on demand, because `pytest_hooks` needs pytest, which may not be
+installed.
+"""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager

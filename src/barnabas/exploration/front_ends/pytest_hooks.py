@@ -167,10 +167,11 @@ class Rerunner(Injector):
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
-        """End a rerun's body with a failure as soon as its result is certain.
+        """During a rerun, fail the test early once the recorded events decide the result.
 
-        If an interruption could leave the test's clients running, only the broker's wait methods are made to
-        time out.
+        This saves waiting for the test's own timeout. The broker's wait methods give up, and the test
+        function is interrupted. A test that uses the session broker is not interrupted, because that could
+        leave its clients running against the broker that later tests share.
         """
         directory, fixtures = self._directory, self._fixtures_of(pyfuncitem)
         with ExitStack() as stack:
@@ -185,7 +186,11 @@ class Rerunner(Injector):
 
     @property
     def _is_from_startup(self) -> bool:
-        """Whether to install the fault before the fixtures, which may run the service and write input."""
+        """Whether to install the fault as soon as the broker starts, and not just for the test function.
+
+        Fixtures may already run the service and write its input, so most faults must be active during setup.
+        The exception is a one-off retriable fault without a topic or group filter.
+        """
         return self.fault is not None and not self.fault.counts_all_requests
 
     def _begin(self, name: str, kafka: Any) -> None:
@@ -202,7 +207,10 @@ class Rerunner(Injector):
 
     @contextmanager
     def including(self, name: str, kafka: Any) -> Iterator[None]:
-        """Record a broker fixture as part of the current run, from before its initial records are written."""
+        """Record the events of the broker fixture `name` during the `with` block, as part of the current run.
+
+        Enter the block before the broker is seeded with its initial records, so that those are recorded too.
+        """
         self._begin(name, kafka)
         try:
             yield
@@ -222,7 +230,10 @@ class Rerunner(Injector):
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)
     def pytest_timeout_set_timer(self, item: pytest.Item, settings: Any) -> bool | None:
-        """Record pytest-timeout's limit, and suppress its timer in reruns, where `_limit` applies it."""
+        """Remember the test's pytest-timeout limit, and stop that plugin from starting its timer in a rerun.
+
+        The `_limit` method enforces the limit on each rerun instead.
+        """
         self._plugin_timeouts_s = {item: settings.timeout}
         return self._is_rerunning or None
 

@@ -23,11 +23,14 @@ _KEY: Final = attrgetter("key")
 
 
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
-    """Return how a run's output differs from a fault-free run's; empty if the service has not finished.
+    """Return how a run's output differs from that of a run without a fault.
+
+    The list is empty if the service may not have finished, unless the fault wrote a backlog of extra input.
 
     Args:
-        set_aside: a note that names the dead letter topics or tables, if they hold everything that is
-            missing. They are then reported instead of the missing output.
+        set_aside: if all missing output is explained by dead letters, a note such as "what is missing went to
+            orders-dlq", and otherwise "". With a note, missing output is not reported, and the note is
+            appended to each remaining difference.
     """
     if run.service.backlog:
         return _first_of_each(copies.differences(run))

@@ -26,9 +26,12 @@ class Nature(Enum):
 class Disturbance:
     """The facts about a run's injected fault that the checks for loss, duplicates and so on may use.
 
+    Some faults give the service unusual input, such as a tombstone or a value that cannot be decoded.
+
     Attributes:
-        label: the cause to report for a finding about the fault's unusual input.
-        unusual: describes that input.
+        label: the fault's name, such as "poison". It is reported as the cause if the service mishandles the
+            unusual input.
+        unusual: that input in words for a report, such as "a tombstone". Empty for other faults.
     """
 
     nature: Nature
@@ -58,17 +61,20 @@ class Disturbance:
 
 
 class TopicEntry:
-    """What was written to one topic and read from it.
+    """What was written to one topic and read from it in one run.
+
+    Args:
+        is_table: the user gave the topic the role `table_topic`, so only the last record of each key matters.
+            `records` and `count` then cover only those last records.
 
     Attributes:
-        count: the number of visible records that clients stored.
-        batches: the batches of those records.
-        updates: all records. For a `table_topic`, `records` and `count` cover only the last record of each
-            key.
+        count: how many records clients produced, not counting aborted ones.
+        batches: the batches that clients produced, without aborted ones.
+        updates: the topic's records, including those that `records` omits because of `is_table`.
         stored: all stored batches, including aborted ones and the retries of idempotent producers.
-        is_itemised: `records` has each record with its offset.
+        is_itemised: the run recorded each of the topic's records with its offset, and not just their number.
         is_joined_first: a group was assigned the topic while it was empty, so the run cannot show whether
-            that group starts at the end of the log.
+            that group uses auto.offset.reset=latest.
     """
 
     def __init__(self, history: History, name: str, *, is_table: bool = False) -> None:
@@ -97,10 +103,12 @@ class GroupEntry:
     """What one consumer group did in a run.
 
     Attributes:
-        commits: the commits that took effect.
-        accepted_commits: the same, plus those of aborted transactions.
-        moves: each time that a member joined or left.
-        lag: the event that ended the wait for the service, if this group still had lag then.
+        commits: the offset commits that took effect.
+        accepted_commits: all offset commits that the broker accepted, even in transactions that later
+            aborted.
+        moves: an event for each time that a member joined or left.
+        lag: after the test's body, exploration waits for the service to catch up. If it gave up while this
+            group still had lag, this is the event that says so. Otherwise None.
     """
 
     def __init__(self, history: History, name: str) -> None:
@@ -119,15 +127,16 @@ class ServiceEntry:
     """What happened to the service under test in one run: its starts, exits, calls and failures.
 
     Attributes:
-        calls: the database or HTTP calls made for its work. They show activity, not what was stored.
-        failures: each send or call that the service saw fail.
+        calls: its database and HTTP calls, without background calls. They show that it was active, but not
+            what it stored.
+        failures: each Kafka send, database call or HTTP call that the service saw fail.
         end_ms: the latest time at which the service may have been running.
-        is_awaited: the service kept running after the test's body, and exploration waited for it.
-        unsettled: the event that ended that wait, if the service still had lag.
-        lifted: the event at which a fault stopped refusing all of the service's output.
+        is_awaited: the service kept running after the test's body, and exploration waited for it to catch up.
+        unsettled: the event at which exploration gave up waiting, if the service still had lag.
+        lifted: for a fault that keeps refusing the service's output, the event at which that fault ended.
         backlog: the event at which exploration began to write extra input, after the test's body.
-        failed_replica: why its second instance did not run.
-        lacks_server: a proxy could not reach its server.
+        failed_replica: an event that says why a fault could not run a second instance of the service.
+        lacks_server: a proxy between the service and a database or HTTP server could not reach that server.
     """
 
     def __init__(self, history: History) -> None:

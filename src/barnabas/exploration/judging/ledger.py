@@ -77,7 +77,8 @@ class Ledger:
     Attributes:
         hit: the first request or call that the fault affected.
         topic, group: functions that summarise what happened to a topic or group, given its name.
-        history, fault: for planning and reports. A property check must read neither.
+        history, fault: the run's raw events and its injected fault, for planning faults and writing reports.
+            The checks in the `properties` package must read neither.
     """
 
     def __init__(
@@ -274,7 +275,16 @@ class Ledger:
         return min(later, key=lambda sent: sent.number, default=None)
 
     def is_replay(self, keys: Collection[str] = (), topic: str = "") -> bool:
-        """Whether duplicate output with these keys came from reprocessing input that was already done."""
+        """Whether duplicate output came from reprocessing finished input, not from retrying unfinished work.
+
+        Input is finished if its offset was committed before the fault or the service's exit. The result is
+        also True whenever the fault adds or changes input, unless a commit was refused after the fault.
+
+        Args:
+            keys: the keys of the duplicates. If all are input keys, only the input with those keys is
+                considered.
+            topic: the output topic that has the duplicates, or "" if they are table rows or HTTP requests.
+        """
         if (self.service.backlog or self.fault.spec.changes_input) and not self.after_hit("commit refused"):
             return True
         is_linked = bool(keys) and self.input_keys.issuperset(keys)

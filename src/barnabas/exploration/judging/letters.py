@@ -47,8 +47,11 @@ def dead_letters(run: Ledger) -> dict[str, list[str]]:
 
 
 def detours(run: Ledger) -> set[str]:
-    """Return the topics and tables that may hold failed input, because they got more than without a fault. A
-    table counts only if the service does not normally write to it.
+    """Return the topics and tables to which the service may have diverted input that it failed to process.
+
+    These are the topics with more records than in the run without a fault, and the tables that have new rows
+    although the service normally does not write to them. A normally unused topic or table is left out if it
+    was searched for input records and holds none. A table is returned as "table NAME".
     """
     unrelated = [quote for quote in run.outcome.quotes if not quote.count]
     topics = run.surplus.keys() - {

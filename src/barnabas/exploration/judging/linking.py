@@ -1,7 +1,8 @@
 """Matches output records to the input records that caused them, by key.
 
-Keys often change from run to run, so records are matched within one run. The run without a fault shows how
-much output to expect for a key. If that run lacks the key, the key at the same position is used.
+A test may generate new keys in each run, so input and output are matched within one run. The run without a
+fault shows how many output records to expect for a key. If that run used other keys, they are paired in order
+of first appearance: this run's third key expects as much output as that run's third key.
 """
 
 from __future__ import annotations
@@ -93,10 +94,17 @@ def _link_key(rows: Sequence[Row], due: int, attempts: Sequence[Record], expecte
 
 
 def _slots_in_order(attempts: Sequence[Record], lacking: int, *, are_distinct: bool) -> list[int]:
-    """Number the output records in the order of first sending, so that a retry shares its original's number.
+    """Number the attempts to send output, so that all attempts for the same record get the same number.
 
-    This is for values that differ in every run, where a retry may have a new value too. So at most `lacking`
-    refused records count as never retried, and get their own numbers.
+    This is for values that cannot be looked up in the run without a fault, such as values with a timestamp. A
+    retry may then have a new value too, so a refused record is normally taken to be retried by the next
+    attempt: refused, stored, stored gives [0, 0, 1].
+
+    Args:
+        attempts: the stored and the refused records of one key, in the order of time.
+        lacking: how many expected records were never stored. Up to this many refused records are taken as
+            never retried, so with 1 the example gives [0, 1, 2].
+        are_distinct: each output record normally has its own value, so an equal value means a retry.
     """
     last_stored = {record.value: record.event.number for record in attempts if record.event.kind == "stored"}
     slots, known, count = [], dict[str, int](), 0

@@ -32,15 +32,17 @@ class Norm:
     Its fields are JSON values, because other processes read it.
 
     Attributes:
-        rows: the final rows, or the added rows if the table `grows`. They have only the `columns` on which
-            the baselines agree.
-        replaced: the rows that the service updates or deletes.
+        columns: the columns whose values are the same in all baselines. Only these are compared.
+        rows: the rows that are expected at the end of a run. If `grows` is set, only those that a run adds.
+        replaced: the rows that exist before a run, and that the service updates or deletes.
         timed: rows that a timer writes regardless of input, so their number is not compared.
-        written_count: how many rows the service was seen to change.
-        gains: for each number that carries over from run to run, how much a run adds to its total.
-        is_steady: the baselines agree on the table. Otherwise only `fewest` is compared.
-        fewest: the least number of rows that a run wrote to a table that is not steady.
-        is_requests: its rows are HTTP requests.
+        grows: the baselines end with different numbers of rows, as when the test never empties the table.
+        written_count: the most rows that one baseline changed.
+        gains: for each numeric column that is not reset between runs, such as an account balance, how much
+            one run adds to the column's sum.
+        is_steady: the baselines agree on the table's rows. Otherwise only `fewest` is compared.
+        fewest: if the baselines disagree, the least number of rows that any of them wrote.
+        is_requests: the "table" is a list of the HTTP requests that the service sent, one per row.
     """
 
     observer: str
@@ -75,7 +77,10 @@ class Norm:
         return run.written(self.table) if self.grows else run.after.get(self.table, Counter())
 
     def changes_by(self, run: Readings) -> int:
-        """Count the rows that a run changed. An empty table gives 0, as the test may have emptied it."""
+        """Count the rows of this table that a run added, updated or deleted.
+
+        Return 0 if the table is empty after the run, because the test's cleanup may have emptied it.
+        """
         before, after = run.before.get(self.table), run.after.get(self.table)
         if not after or before == after:
             return 0
@@ -121,9 +126,9 @@ class TableDifference:
 
     Attributes:
         repeated: extra rows that equal an expected one.
-        remaining: extra rows that the service deletes without a fault.
-        new: the other extra rows.
-        renumbered: a column of ids, if the rows differ in nothing else.
+        remaining: rows that are still there, although the service deletes them in a run without a fault.
+        new: the extra rows that are in neither `repeated` nor `remaining`.
+        renumbered: the name of an auto-increment id column, if its values are the only difference.
     """
 
     norm: Norm
@@ -136,7 +141,7 @@ class TableDifference:
 
     @property
     def lacking(self) -> list[Row]:
-        """The rows that are missing or not yet in their expected state."""
+        """The rows that suggest unfinished work: missing, with wrong values, or not deleted as expected."""
         return [*self.missing, *(change.expected for change in self.changed), *self.remaining]
 
 
@@ -172,7 +177,13 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
 
 
 def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list[Norm]:
-    """Return each table's expected content, from two or more fault-free runs and any runs without input."""
+    """Return the expected content of each table, which is what the runs without a fault agree on.
+
+    Args:
+        runs: the table snapshots of two or more runs without a fault.
+        starved: the snapshots of runs in which the service was given no input. They reveal rows that do not
+            depend on input, such as a timer's.
+    """
     norms = [_norm_of(table, runs) for table in dict.fromkeys(table for run in runs for table in run.after)]
     for run in starved:
         norms = [_without_unrelated(norm, run) for norm in norms]

@@ -17,12 +17,15 @@ NO_OUTCOME: Final = "the service calls a server whose data Barnabas cannot read"
 
 
 class LateWrite(NamedTuple):
-    """Rows that appeared after a fault stopped delaying the service's database calls, before any new input.
+    """Table rows that the service wrote only after its delayed database calls were released.
+
+    A fault delays the calls, and the tables are read both before and after the release. No input is delivered
+    between the two snapshots, so the new rows must come from input that the service already had.
 
     Attributes:
-        held: the start of the table snapshot that was taken at the end of the delay.
-        seen: the end of the later snapshot that has the rows.
-        earlier: the rows that the run had written to any table by the first of those snapshots.
+        held: the event that starts the first snapshot, while the calls are still delayed.
+        seen: the event that ends the later snapshot, which has the rows.
+        earlier: the rows that the run had already written to any table at the first snapshot.
     """
 
     norm: Norm
@@ -35,12 +38,17 @@ class LateWrite(NamedTuple):
 class OutcomeEntry:
     """A run's tables and HTTP requests, compared with those of the runs without a fault.
 
+    Some faults write extra input: copies of the test's input records, each with a unique id. Exploration then
+    searches the service's output for those ids.
+
     Attributes:
-        written: the tables that the service changes without a fault.
+        written: the expected content of each table that the service changes in a run without a fault.
         final: the event that starts the last snapshot of the tables, which is the one compared.
-        traces: for each topic and table, which of the input copies that exploration added were found in it.
-        probes: the same for the copies that were sent before the fault.
-        quotes: for each topic and table that was written after a failure, the input records found in it.
+        traces: an event for each topic or table in which such ids were found at the end of the run. It lists
+            the input offsets of the copies with those ids.
+        probes: like `traces`, but from a search just before the fault, when only a few copies had been sent.
+        quotes: an event for each topic or table that may hold dead letters after a failed send or call. It
+            lists the input records that were found there.
     """
 
     def __init__(self, run: History, base: History, roles: Roles) -> None:
@@ -68,7 +76,10 @@ class OutcomeEntry:
 
     @cached_property
     def doubt(self) -> str:
-        """Why tables and requests equal to a fault-free run's would not prove this run correct, or ""."""
+        """Why a lost write might go unnoticed when this run's tables and HTTP requests are compared, or "".
+
+        For example, a table could not be read, or it already had its expected rows before the run.
+        """
         readings, sources = self._run.readings, self._base.readings.sources
         if self.unreadable:
             return self.unreadable
@@ -103,8 +114,10 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged(self) -> list[str]:
-        """The names of the observed databases and servers that show no repeatable change without a fault. An
-        HTTP server that gets only lookups is not included.
+        """The names of the observed databases and servers in which a lost write would not show.
+
+        The runs without a fault made no change there, or none that was the same each time. Left out are HTTP
+        servers that only get lookups, and anything that the user declared to be input for the service.
         """
         sources, changed = self._base.readings.sources, {norm.observer for norm in self.written}
         has_rows = {norm.observer for norm in self._base.norms}
@@ -117,7 +130,11 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged_in_use(self) -> list[str]:
-        """The observed stores that show no change, although the service calls them or the test named them."""
+        """The names of the databases and servers that the service should write, but that show no change.
+
+        These are the names in `unchanged` that the service calls, or for which the test supplied its own
+        function to read the data.
+        """
         sources = self._base.readings.sources
         # A library that declares its service also observes each database that it finds.
         is_named = bool(self._roles.readers) and not self._base.of("declared")

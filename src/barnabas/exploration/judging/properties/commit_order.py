@@ -131,8 +131,10 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
 
 
 def _first_after_all_commits(run: Ledger, account: Account) -> tuple[Event, Event] | None:
-    """Find the first send or call made while all delivered input was already committed. Return it together
-    with the last of those commits.
+    """Find the first output that the service tried to write when it had no uncommitted input left.
+
+    Such output must be for input that was committed too early, unless input was redelivered before it. Return
+    the send or call together with the latest commit of that input, or None.
     """
     rows = [row for group in account.groups for row in run.rows.get(group, ()) if row.deliveries]
     rows.sort(key=lambda row: row.deliveries[0].number)
@@ -171,7 +173,11 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 
 
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """For a service known to commit too early, report a committed record whose output was never stored."""
+    """Report an input record whose offset was committed, but whose output was never stored.
+
+    Call this only if the run without a fault already commits before it writes output. The missing output is
+    then blamed on that early commit.
+    """
     for row, commit in account.consumed:
         if row.lacks_effect and not row.may_be_merged:
             return _about_row(run, account, row, commit, row.failures[-1].event if row.failures else None)

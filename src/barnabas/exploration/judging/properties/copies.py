@@ -1,7 +1,9 @@
-"""Checks the input copies that exploration writes after a test's body for loss and duplicates.
+"""Checks for loss and duplicates when a fault loads the service with extra input after a test's body.
 
-Each copy of a record has a unique number, its *mark*. A *probe* is a copy sent before the fault, to learn
-where marks appear. A *trace* lists the copies that were found in one topic or table.
+Exploration makes that input by copying the test's input records. It puts a unique number, the *mark*, into
+the id fields of each copy, and later searches the service's output for the marks. A *probe* is one of a few
+copies that are sent before the fault, to learn which topics and tables the marks reach. A *trace* is an event
+that lists the input offsets of the copies whose marks were found in one topic or table.
 """
 
 from __future__ import annotations
@@ -34,7 +36,10 @@ _OVERTAKEN_MIN: Final = 50
 
 
 def _copies(run: Ledger) -> list[Row]:
-    """Return the input records that exploration added after the test's body, but not the service's own."""
+    """Return the copies of the test's input records that the fault wrote after the test's body.
+
+    Records that the service or another client produced to an input topic in that time are left out.
+    """
     backlog = run.service.backlog
     if not backlog:
         return []
@@ -43,7 +48,11 @@ def _copies(run: Ledger) -> list[Row]:
 
 
 def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
-    """For each output topic and table, count its rows for each trial record sent just before the fault."""
+    """For each output topic and table, count how often the unique id of each probe appears in it.
+
+    Probes are the few copies of an input record that exploration sends just before the fault. For example,
+    [1, 1, 0] means that the first two probes appear once each, and the third does not appear.
+    """
     backlog = run.service.backlog
     if not backlog:
         return {}
@@ -53,19 +62,32 @@ def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
 
 
 def _showing(run: Ledger) -> dict[Event, int]:
-    """Map each topic or table that has output for every trial record to the most rows that one gave."""
+    """Find the output topics and tables in which an input record's id can be expected to appear.
+
+    Before the fault, exploration sends a few input records with unique ids, called probes. Return each topic
+    or table that has the ids of all probes, with the highest number of times that one id appears there.
+    """
     return {trace: max(counts) for trace, counts in _probe_counts(run).items() if counts and all(counts)}
 
 
 def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the added input records that have no output anywhere, although much later ones have."""
+    """Return the input records among `copies` that the service seems to have passed over.
+
+    Each has a unique id. A record is returned if its id is in no output topic or table, although the topic or
+    table of `trace` has the id of an input record at least `_OVERTAKEN_MIN` offsets later.
+    """
     present = {offset for other in run.outcome.traces for offset in other.offsets}
     last = trace.offsets[-1] - _OVERTAKEN_MIN
     return [row for row in copies if row.record.offset not in present and row.record.offset <= last]
 
 
 def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the added input records that one topic or table lacks, although the service is past them."""
+    """Return the input records among `copies` whose unique ids are missing from `trace`'s topic or table.
+
+    If the service still had lag at the end, output may merely be late. A record then counts only if its id is
+    in no output at all, a much later record's id is there, and it was committed over `_LATE_MS` before the
+    end.
+    """
     if end := run.service.unsettled:
         overtaken = _overtaken(run, trace, copies)
         return [row for row in overtaken if row.commit and row.commit.time_ms < end.time_ms - _LATE_MS]
@@ -74,9 +96,11 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
-    """Return the added input records that have more rows in a topic or table than any trial record has.
+    """Return the input records among `copies` whose unique ids appear too often in `trace`'s topic or table.
 
-    The trial records were sent before the fault. A redelivery may have repeated their rows too.
+    The normal count comes from probes, which are similar records sent before the fault. The limit is
+    `rows_each`, the highest count of a probe at the end of the run. For a redelivered record, the limit is
+    the highest count before the fault, because the redelivery may have duplicated the probes' output too.
     """
     counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:
@@ -102,8 +126,10 @@ def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
 
 
 def _without_some_probes(run: Ledger) -> Iterator[Difference]:
-    """Yield a difference for each topic or table that has output for only some of the trial records sent
-    before the fault, or has lost such output.
+    """Yield a difference for each output topic or table that lacks the output of a probe.
+
+    Probes are a few input records with unique ids, which exploration sends before the fault. A topic or table
+    is reported if it ends with only some of their ids, or if it had them before the fault and no longer does.
     """
     counts = _probe_counts(run)
     partial = [trace for trace in counts if any(counts[trace]) and not run.roles.is_table(trace.topic)]
@@ -149,8 +175,10 @@ def _while_working(run: Ledger, showing: list[Event], copies: list[Row]) -> Hold
 
 
 def repetition(run: Ledger, backlog: Event) -> Observation:
-    """Check that no input record added after the test's body has duplicate output. Duplicate table rows are
-    never allowed. Duplicate records and HTTP requests are allowed after a rebalance or restart.
+    """Check for duplicate output from the extra input records that a fault wrote after the test's body.
+
+    Duplicate table rows are always a violation. Duplicate Kafka records and HTTP requests are a violation
+    only if the service neither restarted nor rejoined its group.
     """
     copies = _copies(run)
     showing = _showing(run)
@@ -217,7 +245,11 @@ def differences(run: Ledger) -> Iterator[Difference]:
 
 
 def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
-    """Report a service that resumed from an offset beyond added input records that it never received."""
+    """Report a consumer that jumped over some of the input records that a fault wrote after the test's body.
+
+    A record was skipped if it was never delivered, and the consumer sought to or received a later offset in
+    its partition.
+    """
     topic = run.topic(backlog.topic)
     unsent = [row.record for row in copies if not row.deliveries]
     for position in (*topic.seeks, *topic.deliveries) if unsent and run.committers else ():

@@ -157,7 +157,11 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdic
 
 
 def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Report refused output that is still missing, although its input was committed and not read again."""
+    """Report lost output by counting records, which works even if keys do not match output to input.
+
+    The topic must have fewer records than in the run without a fault, although all input is committed. The
+    broker must also have refused a batch for that topic, with no input redelivered afterwards.
+    """
     if account.count >= expected.count or not (account.consumed and run.is_finished(account.groups)):
         return None
     topics = run.roles.topics_of(account.groups)
@@ -183,8 +187,10 @@ def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict 
 
 
 def _row_without_record(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Report a service without Kafka input that stored table rows but never published their records. This
-    needs the same rows as without a fault, since a changed row may be flagged as still to be sent.
+    """Report a failed dual write: the service stored a table row, but never published its Kafka record.
+
+    This is for a service that consumes no Kafka input. Nothing is reported if a row has other values than in
+    the run without a fault, because the service may have flagged that row to be sent later.
     """
     trouble = [*account.failures, *run.service.exits, *run.service.lost_responses]
     if account.groups or not trouble or run.outcome.doubt or run.service.unsettled:
@@ -208,7 +214,11 @@ def _row_without_record(run: Ledger, account: Account, expected: Account) -> Ver
 
 
 def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    """Report a producer without commits that neither resends a refused record nor reports the error."""
+    """Report a record that the broker refused and that its producer never sent again.
+
+    This is for a service that commits no input offsets, so no commit can prove the loss. The verdict assumes
+    that the producer did not report the error to its caller.
+    """
     row = next((row for row in account.rows if row.lacks_effect), None)
     if not account.failures or account.count >= expected.count or (account.rows and not row):
         return None
@@ -260,8 +270,10 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
 
 
 def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | None:
-    """Report an output value that the run without a fault lacks, as when the service lost its state. Some
-    other values must be equal in both runs, to show that the values are not random.
+    """Report an output record whose value never appears in the run without a fault.
+
+    This happens when a fault makes the service lose its state, such as a running total. It is a bug only if
+    the test fails. Nothing is reported if every value is new, because the values may then be random.
     """
     records = run.topic(account.sink).records
     expected = {record.value for record in base.topic(account.sink).records}
@@ -304,9 +316,11 @@ def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) ->
 
 
 def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Unknown:
-    """Explain missing output in a run without a proven loss.
+    """Judge whether an output topic has as many records as in the run without a fault.
 
-    Return `Holds` if nothing is missing or dead letters account for it, and otherwise `Unknown`.
+    Return `Holds` if it has at least as many, or if the service read all its input and wrote enough dead
+    letters to explain the shortfall. Otherwise return `Unknown` with the reason, since a count alone proves
+    no loss.
     """
     name, lacking = run.name(account.sink), expected.count - account.count
     if lacking <= 0:

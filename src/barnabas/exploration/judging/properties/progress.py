@@ -58,9 +58,11 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a group is working through the input that exploration added after the test's body.
+    """Whether a group was making progress on a backlog when exploration stopped waiting, at `end`.
 
-    It is if it has committed part of that input, or is still in its first batch.
+    The backlog is extra input that a fault wrote after the test's body. The group makes progress if it has no
+    lag, or has committed since the backlog began. Without a commit, it may still be in its first batch. That
+    counts too, if output for the added records has appeared and no member has joined or left.
     """
     backlog, own = run.service.backlog, run.group(group)
     if not backlog or end.kind == "stalled":
@@ -189,9 +191,11 @@ def _activity(run: Ledger, group: str) -> list[Event]:
 
 
 def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
-    """Return the event at which a member left its group during a backlog of added input.
+    """Return the event at which a member left its group while it was still processing a batch.
 
-    Return None unless the member then kept working without a commit, as after max.poll.interval.ms.
+    A client does this when it exceeds max.poll.interval.ms. The sign is that the service still writes output
+    or makes calls more than `_SOON_MS` after leaving. Only the first join, leave or exit between `since` and
+    `end` is considered, and only in a run whose fault wrote extra input after the test's body.
     """
     moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
     moves = [move for move in moves if since.number < move.number < end.number]
