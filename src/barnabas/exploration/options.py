@@ -21,8 +21,8 @@ from barnabas.testing import arguments
 class Spelling(NamedTuple):
     """How pytest, `barnabas run` or JUnit spells exploration's options, for use in messages.
 
-    `option` is a template with `{}` for the name. The other two are the prefixes of the role and accept
-    options.
+    `option` is a template for any option's name, such as `--explore-{}`. `role_option` and `accept_option`
+    are the text that precedes a value of those two options, such as `--explore-role `.
     """
 
     option: str
@@ -53,14 +53,17 @@ class Options:
     """The options of one exploration.
 
     Attributes:
-        budget: the most planned runs of one test.
-        timeout_s: a rerun may take this long plus twice the time of the first run.
-        accepted: the bugs, differences in output and unchecked cases that the user allows.
-        is_strict: a difference or an unchecked case that is not accepted fails the test.
+        budget: the maximum number of runs with faults that are planned for one test.
+        timeout_s: the time limit of a rerun is this many seconds plus twice the duration of the test's first
+            run.
+        accepted: the user's `accept` list, which names the bugs, differences in output and things that cannot
+            be checked that should not fail the test.
+        is_strict: the test also fails if its output differs under a fault, or if something cannot be checked,
+            unless `accepted` allows that.
         is_verbose: each run is shown.
         file: the configuration file that was read.
-        unread_files: configuration files below the working directory that were not read, because the front
-            end cannot locate its tests.
+        unread_files: the barnabas.toml files in subfolders of the working directory that were ignored,
+            because the test command does not show which folder its tests are in.
     """
 
     spelling: Spelling

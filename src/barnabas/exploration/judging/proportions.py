@@ -1,7 +1,8 @@
-"""Checks that counts and sums in the output grow in proportion to the input records that exploration adds.
+"""Checks that counts and sums in the service's output grow in proportion to its input.
 
-Two trial rounds show what one added record contributes to each count or sum. One that does not rise equally
-in both rounds, such as the size of a log of batches, is ignored.
+Some faults send the service extra copies of the test's input records. Two small trial rounds of copies come
+first, and show how much one copy adds to each count or sum. A count or sum that does not rise equally in both
+rounds, such as the size of a table with one row per batch, is ignored.
 """
 
 from __future__ import annotations
@@ -20,7 +21,12 @@ from barnabas.testing.outcome.tables import MARK_MIN
 
 
 class Measure(NamedTuple):
-    """The size of a topic or table, the sum of a column, or how many rows have a `value` in that column."""
+    """Identifies one count or sum in the service's output.
+
+    With only `subject`, it is the number of records in that topic. With `table`, it is the number of rows in
+    that table of the database `subject`. With `column` too, it is the sum of that column. With `value` too,
+    it is the number of rows that have this value in the column.
+    """
 
     subject: str
     table: str = ""
@@ -29,7 +35,10 @@ class Measure(NamedTuple):
 
 
 class Disproportion(NamedTuple):
-    """A count or sum that does not match the number of added input records. One record adds `each`."""
+    """A count or sum in the output that is wrong for the number of extra input records that exploration sent.
+
+    `each` is the amount that one input record should add to it.
+    """
 
     measure: Measure
     actual: float
@@ -55,7 +64,12 @@ def _is_close(first: float, second: float) -> bool:
 
 
 def disproportions(events: Iterable[Event]) -> list[Disproportion] | None:
-    """Return the counts and sums that do not match the added input, or None if none is known to follow it."""
+    """Return the counts and sums in the output that did not grow in proportion to the extra input records.
+
+    Exploration sends those records, after two trial rounds that show how much one record adds. Return None if
+    there is nothing to judge by: the rounds are missing, a database could not be read, or no count or sum
+    changed steadily in them.
+    """
     readings, progress, rounds, copies = Readings(), Progress({}), [], 0
     for event in events:
         readings.apply(event)

@@ -46,16 +46,20 @@ class Roles:
 
     Attributes:
         inputs: the topics that the test writes for the service.
-        outputs: each topic that the service writes, with the groups whose input causes that, if any.
-        targets: the same for each database or other server that it calls.
+        outputs: maps each topic that the service writes to the consumer groups whose input causes those
+            writes, if any.
+        targets: maps each database or other server that the service calls to the consumer groups whose input
+            causes those calls.
         internal: the topics in which the service keeps its own state, such as a changelog.
         readers: each topic that the service reads, with its groups.
-        test_readers: the same for the test.
+        test_readers: each topic that the test reads, with its groups.
         unsure: the topics for which it is unknown whether the service is the writer or the reader.
-        source: where the roles come from; empty if they are only inferred.
-        has_listener: Barnabas runs the service's process, and recognises its requests by their listener.
-        guessed: each group that is only presumed to be the test's, with its topic. It may really be a service
-            that writes the outcome.
+        source: who assigned the roles: "your option" or "the testing library"; empty if they are only
+            inferred.
+        has_listener: Barnabas runs the service's process and gives it a broker listener of its own, which
+            identifies the service's requests.
+        guessed: each group that is only presumed to be the test's, with the topic that it reads. It may
+            really be a service that writes to the tables that Barnabas checks.
     """
 
     inputs: Collection[str]
@@ -182,11 +186,14 @@ def _is_of_streams(topic: str, application_id: str) -> bool:
 
 
 class _Flow:
-    """Infers which groups produce each topic: those that were reading other topics when it was first written.
+    """Infers which consumer groups belong to the application that writes each topic.
+
+    The broker cannot see which producer belongs to which consumer. So a topic is attributed to the groups
+    that were reading other topics when it got its first record.
 
     Attributes:
-        causes: maps each such topic to those groups.
-        read_back: each (topic, group) in which the test reads output using the service's group id.
+        causes: maps each topic to the groups whose input is presumed to cause its records.
+        read_back: the (topic, group) pairs where the test reads an output topic using the service's group id.
     """
 
     def __init__(self, history: History, known: _Known) -> None:
@@ -230,7 +237,11 @@ class _Flow:
         return groups
 
     def _pending(self, group: str, first: Event, progress: Progress) -> tuple[set[int], set[tuple[str, str]]]:
-        """Return the connections of a group's members with uncommitted input, and those topics' records."""
+        """Describe the topics in which a group has received records that it has not committed.
+
+        Return the connections of the group's members that were assigned those topics, and the (key, value
+        hash) of every record written to those topics before the event `first`.
+        """
         topics = {topic for reader, topic, _ in progress.open if reader == group}
         members, records = set[int](), set[tuple[str, str]]()
         for topic in topics:
@@ -257,7 +268,12 @@ class _Flow:
         return not records.isdisjoint(first.records) or (is_same_member and is_services_producer)
 
     def _is_read_back(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether the test reads an output topic with the service's group id. Two of three signs decide."""
+        """Whether it is the test that reads a topic, although it uses the service's group id.
+
+        `first` is the topic's first batch. Two of these three signs must hold: the group was assigned the
+        topic only after that batch; the batch shares a key with the group's input; and the members that read
+        the topic are not those that read the input. A consumer without a group always counts as the test.
+        """
         if group == NO_GROUP:
             return True
         lookups = self._lookups(group, first.topic)
@@ -270,7 +286,10 @@ class _Flow:
         return sum([subscribes_later, has_key_of_input, is_other_member]) >= 2
 
     def _is_next_input(self, first: Event) -> bool:
-        """Whether a topic that was first written while the groups were idle is more input from the test."""
+        """Whether the topic of the batch `first` is more input from the test, not the service's output.
+
+        This is in doubt when a topic gets its first record while the consumers have no uncommitted input.
+        """
         readers = self._history.groups_by_topic.get(first.topic, set())
         readers = {group for group in readers if self._known.groups.get(group) != TEST}
         is_from_seeder = first.connection in self._seeders
@@ -282,7 +301,12 @@ class _Flow:
         return is_from_seeder or not writers.isdisjoint(readers)
 
     def _drop_checking_consumers(self) -> None:
-        """Stop treating a group that only reads output as a topic's writer, if another group can be."""
+        """Remove from `causes` the groups that seem to be the test's, reading output only to check it.
+
+        A topic is first attributed to every group that was reading when it got its first record. Keep the
+        groups that are known to be the service's or, if none is known, those that commit offsets or read
+        input. A topic that would be left without a group keeps all of its groups.
+        """
         active = {group for group, role in self._known.groups.items() if role == SERVICE}
         if not active:
             active.update(self._history.committers)
@@ -307,10 +331,11 @@ def _commits_while_running(history: History, topic: str) -> bool:
 
 
 def _is_written_by_caller(history: History, topic: str) -> bool:
-    """Whether a topic's producer is the service, judged by the timing of its database or HTTP calls.
+    """Whether the service produces a topic rather than consumes it, judged by its database or HTTP calls.
 
-    A call must shortly precede each write to the topic, and no call may follow the last delivery. A consumer
-    can look the same, so table rows must also have appeared before any call that followed a delivery.
+    A service that polls a database calls it shortly before each write to the topic, and makes no call after
+    the topic's last delivery. A consumer that writes to a database can show the same timing. So if tables are
+    observed, rows must also have appeared in them before the first call that followed a delivery.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:
@@ -325,8 +350,10 @@ def _is_written_by_caller(history: History, topic: str) -> bool:
 
 
 def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:
-    """Map each server that the service called to the consumer groups whose input caused the calls. Those are
-    the groups with uncommitted input at the time, or else the groups that read last.
+    """Map each database or other server that the service called to the groups whose input caused the calls.
+
+    A call is attributed to the consumer groups that had uncommitted input at the time. If none had any, it is
+    attributed to the groups that most recently received records.
     """
     callers: dict[str, frozenset[str]] = {}
     latest = frozenset[str]()
@@ -340,8 +367,10 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
 
 
 def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozenset[str]]) -> dict[str, str]:
-    """Return the groups presumed to be the test's that may really be a service, each with its topic. Such a
-    group commits although no database or HTTP calls are seen, or calls follow its last delivery.
+    """Return the groups that were taken for the test's but may really be a service, each with its topic.
+
+    If database or HTTP calls were recorded, a group is in doubt when a call follows its last delivery. If
+    none were recorded, it is in doubt when it commits offsets.
     """
     guessed: dict[str, str] = {}
     work = [call for call in history.of("called") if call.sequence]

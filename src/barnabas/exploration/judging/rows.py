@@ -14,16 +14,20 @@ from barnabas.testing.events import Event
 
 @dataclass(slots=True, eq=False)
 class Row:
-    """One input record, or one record that a producer without input tried to send.
+    """One input record of a test run, with its deliveries, its offset commit and the output that it caused.
+
+    For a service that has no Kafka input, a row instead stands for one record that the service tried to send.
 
     Attributes:
         commit: the commit after which none of the service's groups would read the record again.
-        count: the number of records that the row stands for. It is above 1 for a range of offsets whose keys
-            are unknown, and that was delivered and committed together.
-        due: how many output records it gives without a fault; None if output cannot be matched to it.
-        effects: the distinct output records that were stored for it.
-        failures: the attempts that failed.
-        may_be_merged: missing output may be part of a record with the same key, as in an aggregate.
+        count: the number of records that the row stands for. If a topic's individual records are unknown, one
+            row covers a range of offsets that were delivered and committed together.
+        due: how many output records this record causes in a run without a fault; None if output records
+            cannot be matched to it.
+        effects: the distinct output records that the broker stored for this record.
+        failures: the output records for this record that the broker refused.
+        may_be_merged: the service may have combined this record's output with other output of the same key,
+            as an aggregation does. Missing output then does not prove a loss.
     """
 
     record: Record
@@ -63,7 +67,10 @@ class _Partition:
         return max(covering, key=lambda commit: commit.number, default=None)
 
     def counted_rows(self, groups: Collection[str]) -> Iterator[Row]:
-        """Yield a row for each range of offsets that was always delivered and committed together."""
+        """Yield rows for a partition whose individual records are unknown.
+
+        Each `Row` covers a range of offsets that no fetch response and no commit by `groups` divided.
+        """
         bounds = {offset for sent in self.deliveries for offset in (sent.offset, sent.end)}
         bounds.update(commit.offset for group in groups for commit in self.commits[group])
         waiting = sorted(self.deliveries, key=lambda sent: -sent.offset)
@@ -78,7 +85,10 @@ class _Partition:
 
 
 def has_records(history: History, topic: str) -> bool:
-    """Whether the key and offset of each record of a topic are known. Injected records shift the offsets."""
+    """Whether the history knows the key and offset of every record of a topic.
+
+    It does not if a fault inserted records into the topic, because they shift the offsets of the others.
+    """
     if topic not in history.records or history.on_topic(topic, "inserted"):
         return False
     return history.end.received[topic] <= len(history.records[topic]) or bool(history.of("transaction"))

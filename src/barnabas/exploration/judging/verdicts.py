@@ -58,13 +58,14 @@ class Clearance(NamedTuple):
     """The result of a run that showed no bug: it is safe, its output differs, or it could not be judged.
 
     Attributes:
-        has_stopped: the application stopped and would continue after a restart, or it is waiting for the
-            broker.
-        is_chance: the application's behaviour depended on chance, so another run may give a finding.
-        differences: how the outcome differs, if the service has settled.
-        is_partial: the run has differences, but could not have revealed all others.
+        has_stopped: the run could not be judged because the application stopped and nothing restarted it, or
+            because its group was still waiting for a lost member's session timeout.
+        is_chance: the result depended on chance, so another run of the same fault may expose a bug.
+        differences: how the output differs from that of a run without a fault, once the service is idle.
+        is_partial: `differences` may be incomplete, because part of the run could not be judged.
         is_harmless: the run is not judged only because its fault could not have exposed a bug.
-        uncompared: what a safe run could not compare.
+        uncompared: the tables and topics whose content could not be compared, in a run that is otherwise
+            safe.
     """
 
     is_safe: bool
@@ -90,7 +91,10 @@ class Clearance(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Assessment:
-    """The bugs that a run showed (`verdicts`), and how to classify it if there are none (`clearance`).
+    """The judgement of one test run with a fault.
+
+    `verdicts` are the bugs that the run showed. If there are none, `clearance` says whether the run is safe,
+    has different output, or could not be judged.
 
     Attributes:
         is_undisturbed: the test passed, with the same deliveries and output as without the fault.
@@ -131,7 +135,11 @@ def _excuse(run: Ledger) -> str:
 
 
 def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Verdict]:
-    """Merge the violations that one premature offset commit caused, such as a loss, into one report."""
+    """Merge the violations that have the same cause and concern the same topic or database.
+
+    An offset commit that comes too early can show both as an early commit and as a lost record. These are
+    merged too, so that the bug is reported once.
+    """
     labels = {verdict.subject: verdict.cause for verdict in verdicts if verdict.cause in EARLY}
     labels |= {subject: cause for cause, subject in established if cause in EARLY}
     found: dict[tuple[str, str], Verdict] = {}
@@ -245,7 +253,11 @@ def _why_incomplete(run: Ledger) -> str:
 
 
 def _as_uncertain(run: Ledger, verdict: Verdict) -> Difference | None:
-    """Downgrade a violation to an `uncertain` difference if it rests on a guess about who owns a client."""
+    """Return an `uncertain` difference to report instead of a violation, or None if the violation stands.
+
+    Barnabas sometimes has to guess whether a client is the service's or the test's. A violation that depends
+    on such a guess is not reported as a bug.
+    """
     end, name = run.history.end, run.name(verdict.subject)
     if (
         verdict.cause in ("lost", "resent")
@@ -276,7 +288,11 @@ def _is_spread(run: Ledger) -> bool:
 
 
 def _has_stopped(run: Ledger) -> bool:
-    """Whether the groups with missing output have left, and Barnabas does not restart them."""
+    """Whether output is missing because the service's consumers have stopped for good.
+
+    That is so if every group that owes output has lost its consumer, and Barnabas does not manage the
+    service, so that nothing restarts it.
+    """
     workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
     return all(map(run.departure, workers)) and not (run.roles.has_listener or run.history.of("declared"))
 
@@ -379,8 +395,10 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
 def counterparts(
     fault: Fault, runs: Sequence[History], baselines: Sequence[History]
 ) -> list[tuple[History, list[History]]]:
-    """Pair each broker's history that the fault hit with the fault-free histories that may be of the same
-    test. A command can start many brokers, so there may be several. A truncated history gets none.
+    """Pair the history of each broker that the fault hit with the fault-free histories to compare it with.
+
+    A test command can start many brokers, and it is not always clear which belong to the same test, so
+    several histories may match. The list is empty if any history involved is truncated.
     """
     pairs = []
     for run in runs:
@@ -398,7 +416,10 @@ def counterparts(
 
 
 def _agreed(candidates: Sequence[Assessment]) -> Assessment:
-    """Keep only the violations found against every fault-free run that may belong to the same test."""
+    """Combine several assessments of one run, keeping only the violations that all of them found.
+
+    When it is unclear which fault-free run belongs to the same test, the run is assessed against each.
+    """
     causes = set.intersection(*({verdict.cause for verdict in one.verdicts} for one in candidates))
     return Assessment(
         [verdict for verdict in candidates[0].verdicts if verdict.cause in causes],

@@ -145,11 +145,11 @@ class History:
     Random parts of topic and group names are replaced with `*`, so that runs can be compared.
 
     Attributes:
-        fixture: its pytest fixture, if any.
-        recorded: the same events with their real names.
-        names: the real name of each topic and group.
-        repeats: set only on a baseline, which is a run without a fault. The histories of further such runs,
-            which show what varies from run to run.
+        fixture: the name of the pytest fixture that provides the broker or cluster, if any.
+        recorded: the events as they were recorded, with the real names of topics and groups.
+        names: maps each topic's or group's name in this history, such as `orders-*`, to its real name.
+        repeats: the histories of further fault-free runs of the same test, which show what varies from run to
+            run. Only the history of a fault-free run has them.
         starved: the table contents from runs in which the service was given no input. They show what the
             service writes regardless of its input.
     """
@@ -270,7 +270,10 @@ class History:
 
     @cached_property
     def redeliveries(self) -> set[Event]:
-        """The deliveries that start before the end of the partition's previous delivery."""
+        """The fetch responses in which a consumer went back in a partition.
+
+        Each starts at an offset below the end of the previous response for that partition.
+        """
         found, ends = set(), dict[tuple[str, int, int], int]()
         for event in self.of("delivered"):
             if event.offset < ends.get((*event.place, event.topic_id), 0):

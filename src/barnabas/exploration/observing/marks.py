@@ -1,6 +1,7 @@
-"""Copies a record with a unique number in its ids, and finds those numbers in the service's output.
+"""Makes traceable copies of a test's input records, and finds their traces in the service's output.
 
-The number is called a mark. It has nine digits, so it fits a 32-bit column. A marked field keeps its type.
+Each copy gets a unique number, called a mark, in its key and id fields. A mark has nine digits, so it fits a
+32-bit column. A field that gets a mark keeps its type.
 """
 
 from __future__ import annotations

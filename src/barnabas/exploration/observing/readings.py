@@ -29,11 +29,12 @@ class Reading:
 
 
 class Readings:
-    """Rebuilds the content of the observed tables from the events of a run.
+    """Rebuilds snapshots of the service's tables from the recorded events of a test run.
 
     Attributes:
         before: the tables before the service got its input.
-        unknown_before: the observers that failed at every reading before the input, with the reason.
+        unknown_before: the databases that could never be read before the service got its input, each with the
+            error.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:

@@ -9,7 +9,10 @@ from barnabas.testing.name_patterns import pattern_of
 
 
 class Sequences:
-    """The state of one database's standalone sequences during a run, from the `tables.SEQUENCES` rows."""
+    """Tracks, during a test run, one database's sequences that no column owns (`CREATE SEQUENCE`).
+
+    Their state is recorded as rows of the pseudo-table `tables.SEQUENCES`.
+    """
 
     def __init__(self) -> None:
         self._rows = Counter[str]()
@@ -35,7 +38,7 @@ class Sequences:
         ]
 
     def gave(self, values: Collection[object]) -> bool:
-        """Whether one sequence advanced past all of these values during the run."""
+        """Whether all of these values may have come from one database sequence during the run."""
         for row in self._with("next"):
             # A client may have reserved the block on either side of its last value.
             reserved = 2 * row["block"] if row["block"] > 1 else 0

@@ -73,10 +73,10 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
 
 
 def _names(given: str, own: str, is_pattern: bool) -> bool:
-    """Whether a topic, group or server name in the user's `accept` list matches the name in a fault.
+    """Whether `given`, a topic, group or server in the user's `accept` list, matches `own`, that of a fault.
 
-    With `is_pattern`, the entry's final `*` was removed. That `*` may have been the end of a name such as
-    `orders-*`, so the name matches without it too.
+    `is_pattern` says that the `accept` entry ended in a wildcard `*`, which the caller has removed. An empty
+    `given` then matches any name. The `*` may also have been part of a name, so `orders-` matches `orders-*`.
     """
     return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
 
@@ -86,15 +86,17 @@ class Fault:
     """One planned fault: a method of `Faults` with its arguments and filters.
 
     Attributes:
-        fixture: the pytest fixture to inject it into; all if empty.
-        broker: an index into a cluster's `brokers`; all if None.
-        topic, group: filters, unless empty.
-        is_lasting: an error hits every matching request instead of one.
-        input: the topic whose records it withholds, if that is not `topic`.
-        others: faults in the requests of other APIs, which share its run.
-        from_record, target, only: more filters; see `FaultRule`.
-        is_compared: replaying this fault also runs the test without it, to compare the output, although
-            clients retry this fault.
+        fixture: the pytest fixture whose broker or cluster gets the fault; every fixture if empty.
+        broker: the broker that gets the fault, as an index into a cluster's `brokers`; every broker if None.
+        topic, group: if set, the fault hits only requests for this topic or group.
+        is_lasting: the fault hits every matching request instead of only one.
+        input: the input topic whose records the broker withholds as part of the fault, if that is not
+            `topic`.
+        others: faults in other Kafka APIs that are injected in the same run as this one.
+        from_record, target, only: further limits on what the fault hits; see `faults.Match`,
+            `faults.CallMatch` and `FaultRule` respectively.
+        is_compared: a replay also runs the test without the fault, and compares the output. This flag matters
+            only for faults that clients retry, because the others are always compared.
     """
 
     fixture: str
@@ -134,7 +136,11 @@ class Fault:
 
     @property
     def may_stop_application(self) -> bool:
-        """Whether a correct application may fail its test with this fault."""
+        """Whether a test may fail under this fault even though the application is correct.
+
+        For example, an application may rightly stop when the broker refuses its output. It is expected to
+        cope with errors that clients retry, and with unusual input.
+        """
         return not (self.spec.is_retried or self.spec.changes_input)
 
     @property

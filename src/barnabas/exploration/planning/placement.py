@@ -43,9 +43,11 @@ class Sites:
     """The topics, consumer groups and servers at which exploration may inject faults.
 
     Attributes:
-        other_written: changelogs, and the test's own topics if the user has named them.
-        supplies: the input topics whose producer may be the service under test.
-        inferred_test_readers: the consumers that are only presumed to be the test's.
+        other_written: further topics whose writes may get faults. They are the service's internal topics that
+            nobody read, such as changelogs, and the input topics if the user's filters select them.
+        supplies: the topics that are treated as input, although their producer may be the service under test.
+        inferred_test_readers: the consumer groups that seem to belong to the test, although neither the user
+            nor the testing library says so.
     """
 
     base: Ledger
@@ -66,15 +68,17 @@ class Placement:
     """Where exploration injects one kind of fault, and what it checks afterwards.
 
     Attributes:
-        place: yields a list of faults for each topic, group or server, given the candidates and a fault
-            without arguments or filters.
+        place: a function that takes the `Sites` and a template fault with no arguments or filters. It yields
+            one list of faults to try for each suitable topic, group or server.
         description: the text for docs/reference/exploration.md.
-        tests: the properties that must hold for a run to be safe.
-        aims_at: the bugs that the fault looks for, by label. Once one is found at a topic, group or server,
-            further faults of this kind there are skipped.
-        redelivers: a run shows nothing unless records are delivered again.
-        checks: the properties whose violation is reported as a bug.
-        fallback: the fault that takes its place if it could not be injected.
+        tests: the guarantees that a run must positively show to be called safe, such as `NO_LOSS`. If the
+            evidence for one is inconclusive, the run is "not judged".
+        aims_at: the bugs that the fault looks for, such as "lost". Once one is found at a topic, group or
+            server, further faults of this kind there are skipped.
+        redelivers: the fault is meant to make the service receive records a second time. A run in which that
+            does not happen proves nothing.
+        checks: the guarantees that are checked at all after this fault; by default, every one.
+        fallback: the name of the fault to try instead if this one could not be injected.
     """
 
     place: Callable[[Sites, Fault], Iterable[list[Fault]]]
@@ -117,7 +121,10 @@ def _hold_for(base: Ledger, account: Account) -> tuple[str]:
 
 
 def _at_last_record(sites: Sites, fault: Fault) -> Fault:
-    """Move a fault to the request with a topic's last record, unless that is also its first request."""
+    """Return a copy of a fault that hits the Produce request carrying the last record of the fault's topic.
+
+    If the topic got fewer than two Produce requests in the fault-free run, return the fault unchanged.
+    """
     history = sites.base.history
     requests = [
         one for one in history.of("request") if one.api == "Produce" and fault.topic in one.topic.split()
@@ -244,9 +251,10 @@ def _at_call(fault: Fault, call: Event) -> Fault:
 def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fault]:
     """Return copies of a fault, aimed at the database or HTTP calls that are most likely to expose a bug.
 
-    Those are the last calls before the first offset commit, and the last calls for the first record. Batch
-    sizes vary between runs, so a request that never changes, such as COMMIT, is selected by its hash instead
-    of its position.
+    Those are the service's last calls before its first offset commit, and its last calls for the first input
+    record. A fault normally selects a call by its position, but the position of a call that ends a batch
+    varies with the batch size. So if such a call has the same content in every run, as COMMIT does, the fault
+    selects it by a hash of that content.
     """
     if not account.groups:
         return [_at_call(fault, call) for call in _calls_around_first_output(sites.base, account)]
@@ -325,9 +333,10 @@ def _rebalance_held(sites: Sites, fault: Fault) -> Queues:
 
 
 def _at_inputs_of_service(sites: Sites, fault: Fault) -> Queues:
-    """Place a fault at each input topic of the service.
+    """Yield a copy of the fault for each input topic of the service.
 
-    Skip a topic whose consumer writes nothing and is not known to be the service, since it may be the test.
+    A consumer that writes nothing may be the test itself. So its topic is skipped, unless the user or the
+    testing library has said which clients are the service's.
     """
     base = sites.base
     workers = {group for account in base.accounts for group in account.groups}

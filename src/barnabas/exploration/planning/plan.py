@@ -127,10 +127,12 @@ class Plan:
     """The faults to try, in order, and a description of what they leave out.
 
     Attributes:
-        roles: describes which topics were taken for input, output and the test's own reading.
-        written: the topics that clients wrote, other than input, with their real names.
-        source: where the roles came from; empty if some are only inferred.
-        gaps: what no run can check, and why.
+        roles: lines for the summary that say which topics are the service's input and output, and which the
+            test reads itself.
+        written: maps each output topic's name pattern, such as `invoices-*`, to its real name.
+        source: who said which clients are the service's: "your option" or "the testing library". It is empty
+            if that was only inferred for at least one broker.
+        gaps: the tables, topics and other things that no run can check, each with the reason.
     """
 
     faults: list[Fault]
@@ -184,9 +186,10 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
 
 
 def _only(api: str, request: Event, roles: Roles) -> str | None:
-    """Return the `only` filter that restricts a fault in an API to the service's requests.
+    """Return a value for `FaultRule.only`, so that a fault in `api` hits the service and not the test.
 
-    Return None if only the test's own clients use that API.
+    For Produce, it names the topics that the service writes, as in `invoices|audit`. Return "" if the API's
+    requests cannot be filtered, and None if only the test's own clients use the API.
     """
     if roles.has_listener:
         return DECLARED_SERVICE
@@ -278,7 +281,10 @@ def _role_lines(base: Ledger) -> Iterator[str]:
 
 
 def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
-    """Yield a note for each thing that the planned faults will not test, for the summary."""
+    """Yield a line for the summary about each thing that the plan leaves untested.
+
+    An example is "a rebalance of group billing".
+    """
     roles, history = base.roles, base.history
     if RebalanceMidBatch.explored_as in scope.kinds:
         rebalanced = {fault.group for fault in faults if fault.spec is RebalanceMidBatch}

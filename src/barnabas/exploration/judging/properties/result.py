@@ -31,15 +31,16 @@ class Verdict:
     """One violation of a guarantee in one run, such as a lost record, with its evidence.
 
     Attributes:
-        cause: its label, a key of `advice.CAUSES`.
+        cause: the kind of bug, such as "lost"; a key of `advice.CAUSES`.
         subject: the topic, database, group or API concerned. One bug is reported per cause and subject.
-        harm: what it does to the user's data, in one sentence.
-        sentence: the evidence; empty if the history says nothing.
-        events: the events that prove the violation, with their real names.
-        link: the input topics, separated by `|`, and the topic or store assumed to get their output.
+        harm: what the violation does to the user's data, in one sentence.
+        sentence: the evidence in words, for the report; empty if the recorded events give none.
+        events: the events that prove the violation, with the real names of topics and groups.
+        link: the data flow that the violation assumes, as (input topics joined by `|`, output topic or
+            database), such as ("orders|refunds", "invoices").
         table: the affected table, if `subject` is a database or another store.
-        advice: the fix, where the property's own evidence shows what to change.
-        merged: the run's other verdicts that it explains, and which are not reported by themselves.
+        advice: how to fix the bug, if the check that found it can tell.
+        merged: the violations of the same run that are reported as part of this one, and not separately.
         record: the input record that shows the violation, if it is known.
         histories: the recorded events of this run and of the run without a fault.
     """
@@ -80,8 +81,8 @@ class Difference(NamedTuple):
     Attributes:
         subject: the topic, or the name of the database or other store that has `table`.
         is_lacking: something is missing, so the difference may vanish if the service does more work.
-        roles: if the difference rests on a guess whether a client is the test's or the service's, the
-            values of `--role` that would replace the guess, each as ROLE=PATTERN.
+        roles: `--role` values for the report to suggest, such as `service=billing`. They are set only if the
+            difference depends on a guess about whether a client is the test's or the service's.
     """
 
     how: How
@@ -116,8 +117,10 @@ class Unknown:
 
 @dataclass(frozen=True, slots=True)
 class Violated:
-    """The run violated a guarantee. If these violations count only when the test fails, and the test passed,
-    `otherwise` is the result instead.
+    """The run violated a guarantee, as `verdicts` describe.
+
+    Some violations are not reported as bugs, such as those that count only if the test fails too. `otherwise`
+    is the result to use when none of `verdicts` is reported.
     """
 
     verdicts: Sequence[Verdict]

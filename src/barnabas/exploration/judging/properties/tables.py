@@ -1,8 +1,8 @@
-"""Checks the differences in tables and HTTP requests for lost and duplicated work.
+"""Finds lost and duplicated work by comparing tables and HTTP requests with those of fault-free runs.
 
 A missing row is a loss. A second equal row is a duplicate, and so is a number that overshot its expected
-value. A correct service may leave other differences, such as a higher count of attempts, so those are
-reported as bugs only if the test fails.
+value, such as a balance that was credited twice. A correct service may leave other differences, such as a
+higher retry count, so those are reported as bugs only if the test fails.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ def row_text(run: Ledger, norm: Norm, row: Row, but: Sequence[str] = ()) -> str:
 
 
 def input_of(run: Ledger, row: Row) -> ledger_rows.Row | None:
-    """Return the input record whose key occurs in a row, if there is exactly one."""
+    """Return the Kafka input record whose key occurs in a table row, or None unless exactly one does."""
     keys = keys_in(run, [row])
     found = [entry for entry in run.inputs if entry.record.key in keys]
     return found[0] if len(found) == 1 else None
@@ -84,8 +84,11 @@ def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
 
 
 def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
-    """Return whether a wrong table row proves a bug by itself, or only if the test fails too. A failed test
-    is needed if the service has other output and the table lacks a row per record, as a log of batches does.
+    """Return whether a wrong table row proves a bug by itself, or only if the test fails too.
+
+    Some tables vary even in a correct service, such as one with a row per batch. So the row is proof only if
+    the table is the service's only output, if the table normally gets at least one row per input record, or
+    if the row contains an input record's key.
     """
     is_only_effect = len(run.outcome.written) <= 1 and not run.outputs
     has_row_for_each = min(norm.written_count, len(set(norm.rows))) >= len(run.base.inputs)

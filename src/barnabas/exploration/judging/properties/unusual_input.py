@@ -116,8 +116,10 @@ def _unread_partition(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
-    """Blame a failed test on the service's consumer of the unusual input, such as a tombstone. That consumer
-    is not blamed if it handled the input and another consumer then received it.
+    """Report a test that failed after unusual input, such as a tombstone, as a bug in the service's consumer.
+
+    Return None if the service handled the input and another consumer may have failed the test. That is
+    possible if the service wrote extra output, or if another group reads the same topic.
     """
     topic = run.disturbance.topic
     readers, entry = run.roles.readers.get(topic), run.topic(topic)
