@@ -1,5 +1,6 @@
 """The parser of times and durations, against generated forms and arbitrary text."""
 
+import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone
 
@@ -30,9 +31,13 @@ def test_both_forms_of_a_duration_agree_with_timedelta(days, hours, minutes, sec
     expected = span // timedelta(milliseconds=1)
     counts = zip((days, hours, minutes, seconds, ms), ("d", "h", "m", "s", "ms"), strict=True)
     short = "".join(f"{count}{unit}" for count, unit in counts if count) or "0s"
-    for text in (short, short.upper(), f"P{days}DT{hours}H{minutes}M{seconds}.{ms:03}S"):
+    capitals = re.sub("M(?!S)", "m", short.upper())
+    for text in (short, capitals, f"P{days}DT{hours}H{minutes}M{seconds}.{ms:03}S"):
         assert parse_duration_ms(text) == expected
         assert parse_time_ms(text, NOW_MS) == max(0, NOW_MS - expected)
+    if minutes:
+        with pytest.raises(ValueError, match="ambiguous"):
+            parse_duration_ms(short.upper())
 
 
 @settings(derandomize=True, max_examples=300, deadline=None)
