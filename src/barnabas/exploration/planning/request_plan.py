@@ -1,5 +1,6 @@
-"""Plans faults in the requests that a test sent. Clients retry these faults, so a correct
-application passes.
+"""Plans faults, such as a dropped response or a retriable error, for the Kafka requests that a test sent.
+
+Kafka clients recover from these faults by retrying, so a correct application still passes its test.
 """
 
 from __future__ import annotations

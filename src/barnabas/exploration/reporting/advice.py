@@ -154,7 +154,10 @@ _WRITE_ONCE: Final = (
 
 
 def _has_store(history: History) -> bool:
-    """Whether the service has somewhere to keep a record for later, as an outbox does."""
+    """Whether the service uses a database or another store outside Kafka.
+
+    If so, a record that is missing from the output topic may be waiting there, as in an outbox table.
+    """
     has_rows = any(source != "requests" for source in history.readings.sources.values())
     return has_rows or any(call.sequence for call in history.of("called"))
 

@@ -96,32 +96,40 @@ class Outcome:
 class Findings:
     """The result of a search for faults that break a test. A *finding* is a bug with evidence from a run.
 
+    A run with a fault is compared with a run without one. It shows a finding, or it is *safe* (the checked
+    guarantees held), or its output *differs* without proving a bug, or it cannot be judged.
+
     Attributes:
-        tried: how many faults hit a request.
+        tried: how many faults were triggered.
         broken: the faults with a confirmed finding, each with its first run.
-        unconfirmed: the faults whose finding did not recur, or that hit no request in a run in which the test
-            failed.
-        left: how many faults exceeded the budget.
+        unconfirmed: the faults whose finding did not recur in a second run. It also has the faults that were
+            never triggered, if the test failed anyway.
+        left: how many faults were not tried, because the budget of runs was too small.
         is_repeatable: False if the search stopped because the test failed without a fault.
-        known: the faults with an accepted finding. They are not in `broken`.
+        known: the faults whose findings the user's `accept` list allows. They are not in `broken`.
         unreached: the faults that hit no request.
         verdicts: the violation that each fault in `broken` exposed.
-        safe: the faults whose run is shown to be safe.
-        used: the user's `accept` entries that covered a finding.
-        runs: how often the test ran, with the runs that confirm a finding.
-        unjudged: the faults with neither a finding nor a safe run, each with the reason.
-        repeats: the faults that were skipped, because the cause that they look for was already confirmed.
-        held: for each property, the number of safe runs in which it held.
+        safe: the faults whose run showed no finding and no difference, and could be judged.
+        used: the user's `accept` entries that allowed a finding.
+        runs: how often the test ran, including the runs that confirm a finding.
+        unjudged: the faults whose run could not be judged, each with the reason.
+        repeats: the faults that were skipped, because the bug that they are designed to expose was already
+            found.
+        held: for each checked guarantee, the number of safe runs in which it held.
         topics: the topics whose Produce requests a fault hit.
-        differing: the faults whose run differs and has no finding.
-        differences: the differences of those runs, and those that an accepted finding does not explain.
-        partial: the faults in `differing` whose run could not show everything, each with the reason.
+        differing: the faults that changed the service's output, but exposed no finding.
+        differences: each change in the output, with the fault that caused it. A change is omitted if it is a
+            consequence of a finding in the same run.
+        partial: the faults in `differing` for which part of the run could not be judged, each with the
+            reason.
         harmless: the faults in `unjudged` that missed the service, or are known to have done no harm.
-        partly_safe: the faults in `safe` whose run could not compare everything, each with what it left out.
-        exits: how the service ended by itself, in each run in which it did.
+        partly_safe: the faults in `safe` for which some output could not be compared, each with the names of
+            that output.
+        exits: for each fault after which the service exited by itself, a description of each exit.
         stop_reason: why the search stopped, if `is_repeatable` is False.
-        baselines: the runs without a fault, including what any run without input has shown.
-        covered: each entry in `used`, with each finding that it covered.
+        baselines: the recorded events of the runs without a fault. If the search also ran the test with the
+            service's input withheld, they include the table snapshots of that run.
+        covered: pairs of an `accept` entry and the name of a finding that it allowed.
     """
 
     tried: int = 0
@@ -191,10 +199,10 @@ def check_acceptance(text: str) -> str:
 
 
 def accepted_as(verdict: Verdict) -> list[str]:
-    """Return the labels that allow a violation when they are in the user's `accept` list.
+    """Return the labels, such as `lost`, that allow a violation when they are in the user's `accept` list.
 
-    They include more general labels that the same bug gets with less evidence, such as `duplicates` for
-    `resent`.
+    A bug gets a more specific label when a run gives more evidence about it, and the general label still
+    allows it. For example, both `resent` and `duplicates` allow a `resent` violation.
     """
     cause, kinds = verdict.cause, [event.kind for event in verdict.events]
     causes = [cause, *_WIDER_CAUSES.get(cause, ())]
@@ -214,14 +222,18 @@ def accepted_as(verdict: Verdict) -> list[str]:
 
 
 def parts_of(verdict: Verdict) -> list[Verdict]:
-    """Return a violation and, recursively, the other violations that it explains and was merged with."""
+    """Return a violation followed by all the violations that were merged into it, at any depth.
+
+    Violations of one run are merged when they are reported as a single bug.
+    """
     return [verdict, *(part for other in verdict.merged for part in parts_of(other))]
 
 
 def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
-    """Split a bug into its merged violations, keyed by the `accept` entry that allows each.
+    """Return the violations that make up one bug, each keyed by the `accept` entry that allows it.
 
-    Accepting the bug for one table then does not accept it for another.
+    One bug can affect several tables or topics. Each gets its own entry, so that a user who accepts the bug
+    for one table does not accept it for another.
     """
     # While all its output is refused, even an outbox has none.
     is_refused = fault.is_lasting and not any(run.of("lifted") for run in verdict.histories)

@@ -29,10 +29,13 @@ class Item:
     """One entry of the summary: a difference in output, or a *gap* (something that could not be checked).
 
     Attributes:
-        faults: the faults whose runs show it.
-        roles: the role options that would remove the doubt.
-        may_be_a_limit: it may only mean that the added input records exhausted something, such as a stock.
-        is_acceptable: False for a gap of an exploration that judged no run.
+        faults: the faults whose runs had this difference, or could not be judged.
+        roles: values to suggest for the role option, such as `test=GROUP` or `output=TOPIC`, if the result
+            depends on a role that Barnabas had to guess.
+        may_be_a_limit: the difference may only mean that the fault's extra input records used something up,
+            as when copied orders empty the stock.
+        is_acceptable: whether an `accept` entry can allow this item. A gap cannot be allowed if no run at all
+            could be judged.
     """
 
     name: Name
@@ -57,12 +60,14 @@ class Gate:
 
     Besides bugs, the results are differences in output, and *gaps*: things that could not be checked.
 
+    A fault whose run could not be judged is normally a gap. It is not one if the fault did no harm, and other
+    faults of its kind checked the same guarantees at the same topic, group or server.
+
     Attributes:
-        gaps: each kind of fault and target without a judged run, each other fault that was not judged, and
-            what no run can judge. A harmless fault is no gap if others of its kind tested the same
-            properties.
-        used: the `accept` entries that cover a difference or a gap.
-        covered: each of those entries, paired with what it covers.
+        gaps: an item for each kind of fault that has no judged run at some topic, group or server, for each
+            other fault whose run could not be judged, and for anything that no run can check.
+        used: the `accept` entries that allow a difference or a gap.
+        covered: pairs of an `accept` entry and the name of a difference or gap that it allows.
     """
 
     def __init__(self, findings: Findings, plan: Plan, accepted: Sequence[str]) -> None:

@@ -89,7 +89,8 @@ def gap_subject(name: Name) -> str:
 def with_remedy(reason: str, name: Name | None = None) -> tuple[str, str]:
     """Return why something could not be checked, and advice on how to make it checkable.
 
-    If no advice is listed for the reason, any text after the reason's first sentence is the advice.
+    The advice is looked up in `_REMEDIES`. If `reason` matches nothing there, it is split in two: its first
+    sentence is the explanation, and the rest is the advice. A reason of one sentence gets generic advice.
     """
     for part, remedy in _REMEDIES.items():
         if part in reason:

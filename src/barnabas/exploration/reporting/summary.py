@@ -61,14 +61,14 @@ def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Describes the result of one test or command.
+    """Builds the text that reports the exploration of one test or command.
 
     Attributes:
-        option: how the user writes an option, with `{}` for its name.
-        role_option: the command-line prefix for a ROLE=PATTERN option.
-        accept_option: the command-line prefix for an `accept` entry.
-        run_lines: the result of each fault.
-        mode: says whether it is strict, and names its configuration file.
+        option: a template for the name of a command-line option, such as `--explore-{}`.
+        role_option: the option that assigns a role to a topic or group, such as `--explore-role `.
+        accept_option: the option that adds an `accept` entry, such as `--explore-accept `.
+        run_lines: the text that was printed for each fault as its result came in.
+        mode: a line that says whether the exploration is strict, and which file its options came from.
     """
 
     findings: Findings
@@ -137,7 +137,7 @@ class Summary:
         return [*lines, *self._finding_lines(replay), *self._open_items(replay)]
 
     def lines(self, replay: Callable[[Fault], str]) -> list[str]:
-        """Return the whole summary of a test that is reported by itself, including the totals."""
+        """Return the complete summary: notes, results, totals and a suggested `accept` list."""
         lines = [*filter(None, [self.mode]), *self.notes(self.accepted), *self.gaps(), *self.results(replay)]
         lines += [*table_lines([self.tally]), totals(self.findings)]
         if self.why_it_fails:
@@ -148,7 +148,8 @@ class Summary:
     def offered(self) -> list[str]:
         """The `accept` entries to suggest for results that the user has not yet accepted.
 
-        None is suggested for a bug that no correct design produces.
+        A bug gets a suggestion only if a correct design can also show it. Duplicates can be intended, for
+        example, but a lost record cannot.
         """
         names = [name for fault in self.findings.broken for name in self._offered_for(fault)]
         names += (item.name for item in (*self.gate.differences, *self.gate.gaps) if item.is_offered)
@@ -173,7 +174,8 @@ class Summary:
     def _finding_lines(self, replay: Callable[[Fault], str]) -> list[str]:
         """Return the summary lines for the bugs that were found.
 
-        Each kind of fault and each table gets its own entry, because one symptom can come from several bugs.
+        A symptom, such as duplicates in one database, can come from several bugs. So it is listed once for
+        each kind of fault that exposed it, and for each table that it affects.
         """
         lines, shown, offered = [], set[tuple[str, ...]](), set[Name]()
         for fault in (fault for faults in self.findings.by_cause() for fault in faults):

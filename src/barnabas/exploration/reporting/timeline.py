@@ -69,10 +69,10 @@ class Row:
     """One row of a timeline: an event, or a marker for omitted events if it has no `seconds`.
 
     Attributes:
-        lane: the column of the timeline. None spans all lanes.
-        tone: a CSS class of the console.
-        actor: its group or client id.
-        mark: a label for an event that involves the record that shows the bug, or a repeated record.
+        lane: the column of the timeline: INPUT, OUTPUT or COMMITS. None spans all three.
+        tone: the CSS class that colours the row, such as "good" or "bad".
+        actor: the event's consumer group, or else its client id.
+        mark: a label that highlights the row, such as "lost: key 7" or "sent again". Empty for most rows.
     """
 
     text: str

@@ -55,10 +55,13 @@ def baselines_of(
     *,
     is_strict: bool = False,
 ) -> tuple[list[History], Expectation]:
-    """Return the histories of the runs without a fault, and what later runs should wait for.
+    """Return the fault-free runs to compare later runs with, and what those later runs should wait for.
 
-    A second such run shows which values vary. If the service writes only to Kafka, that run is made only with
-    `is_strict`. Raises NoBaselineError.
+    `first` holds the events of the test's first run. The test is run again without a fault to learn which
+    values, such as timestamps, vary between runs. That is skipped if no tables or HTTP requests are observed,
+    unless `is_strict` is set.
+
+    Raises NoBaselineError if the reruns keep failing, or their output cannot be read.
     """
     test_tables = [pattern for role, pattern in given if role == TEST_TABLE]
     if _problem(first) or test_tables:  # the first run has recorded those too

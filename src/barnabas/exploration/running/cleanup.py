@@ -50,7 +50,11 @@ def emptied_tables(history: History, given: GivenRoles) -> Iterator[Table]:
 
 
 def _delivered(events: Sequence[Event]) -> dict[str, int]:
-    """Count the delivered records by topic. Topics without commits are left out, as the test's own."""
+    """Count the records that were delivered to consumers, by topic.
+
+    A topic for which no group committed an offset is left out, because its reader is assumed to be the test
+    and not the service.
+    """
     history = History(events)
     return {commit.topic: history.end.received[commit.topic] for commit in history.end.commits}
 
@@ -73,9 +77,9 @@ class EarlyReadings:
         stage.observers.allow_early_readings(delay_s)
 
     def follow(self) -> None:
-        """Snapshot the service's tables after each commit and stored batch, until the test's body ends.
+        """Snapshot the service's tables after each offset commit or produced batch in the test's body.
 
-        A proxy triggers its own snapshot after each call.
+        Database calls are not watched here. The proxy that relays a call takes its own snapshot afterwards.
         """
         stage, count = self._stage, 0
         while not (self._has_body_ended.wait(0.01) or stage.is_over.is_set()):
@@ -83,9 +87,10 @@ class EarlyReadings:
                 stage.observers.read("working")
 
     def read_when_settled(self) -> None:
-        """Wait briefly for the service's offset commit, and then snapshot its tables.
+        """Wait briefly for the service to commit its input offsets, and then snapshot its tables.
 
-        This is skipped if the service's database calls are visible, since each of those triggers a snapshot.
+        Do nothing if Barnabas sees the service's database calls through a proxy, because the proxy already
+        takes a snapshot after each call.
         """
         stage = self._stage
         if stage.observers.all and stage.of("delivered") and not _work(stage.events):
@@ -94,7 +99,14 @@ class EarlyReadings:
             )
 
     def end(self, *, has_more_input: bool) -> None:
-        """After the test's body, add the rows that the test deleted to every later table snapshot."""
+        """Stop the snapshots when the test's body has ended, and compensate for the test's cleanup.
+
+        The test may have emptied tables that the service wrote to. Every later snapshot of such a table
+        includes the deleted rows, which are taken from a snapshot made before the cleanup.
+
+        Args:
+            has_more_input: the fault will produce more input records, so the tables may still change.
+        """
         stage, self._may_change = self._stage, has_more_input
         self._has_body_ended.set()
         stage.observers.allow_early_readings(0)

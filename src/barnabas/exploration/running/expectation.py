@@ -18,14 +18,16 @@ class Expectation:
     It is never used to judge a run.
 
     Attributes:
-        lagging: the patterns of the groups that always keep some lag, such as one that never commits.
-        outcomes: the expected tables for each broker of the test or command.
-        has_input: False if the service reads no topic. `sent` is then the number of records that it writes
-            without a fault.
+        lagging: name patterns of the groups that always keep some lag, such as one that never commits.
+        outcomes: for each broker or cluster that the test uses, what the service's tables should finally
+            hold.
+        has_input: False if the service reads no topic.
+        sent: if the service reads no topic, how many records it produces without a fault.
         early_readings_s: how long snapshots of the service's tables may delay the test's body.
-        emptied: each observer and table that the test empties before its body ends.
-        written: the most records that the clients of one broker stored.
-        test_tables: the patterns of the tables that the user says are the test's own.
+        emptied: the tables that the test empties before its body ends, as (database name, table name).
+        written: how many records clients produce without a fault. With several clusters, the highest count.
+        test_tables: name patterns of the tables that, according to the user, the test writes and not the
+            service.
     """
 
     lagging: Sequence[str] = ()

@@ -96,7 +96,8 @@ def assess_outcome(
 def for_replay(fault: Fault, outcome: Outcome) -> Fault:
     """Return the fault to print in the command that reproduces a bug.
 
-    If the test passed despite the bug, that command must also run the test without the fault, to compare.
+    If the test passed despite the bug, only a comparison with a run without the fault shows it. Faults that
+    clients retry are not compared by default, so such a fault is returned with `is_compared` set.
     """
     return replace(fault, is_compared=True) if fault.spec.is_retried and outcome.failure is None else fault
 
@@ -128,9 +129,10 @@ def _stopper(fault: Fault) -> str:
 
 
 def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
-    """Group the faults into shared runs, with at most one fault per API.
+    """Split the faults into lists, each of which is injected in a single run of the test.
 
-    A rebalance runs alone, because it could hide a loss.
+    Faults in the requests of different APIs can share a run, such as one in Produce and one in Fetch. Every
+    other fault runs alone. That includes a rebalance, whose redelivery could hide a lost record.
     """
     runs: dict[object, list[Fault]] = {}
     counts = Counter[tuple[str, str]]()
@@ -144,9 +146,11 @@ def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
 
 
 def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
-    """Return the runs that fit the budget, which is a number of runs.
+    """Choose at most `budget` of the planned runs, keeping their order.
 
-    If other kinds of fault are planned, faults in Kafka requests get only a quarter of the remaining runs.
+    Faults in Kafka requests, such as a dropped response, must not crowd out other kinds, such as a crash. So
+    if other kinds are planned, their runs are first subtracted from the budget. Request faults get at most a
+    quarter of what is left, or `_REQUEST_RUNS_MIN` runs if that is more.
     """
     of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
     others = len(runs) - len(of_requests)
@@ -156,10 +160,12 @@ def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
 
 @dataclass(frozen=True, slots=True)
 class _Result:
-    """What trying one fault showed.
+    """The result of running the test with one fault.
 
-    `verdicts` has the confirmed bugs. `clearance` says whether the run was otherwise safe, had different
-    output, or could not be judged. If both are empty, the fault was skipped.
+    Attributes:
+        clearance: apart from any bugs, whether the run was safe, had different output, or could not be
+            judged. None if the fault was skipped.
+        verdicts: the confirmed bugs that the fault exposed.
     """
 
     fault: Fault
@@ -176,13 +182,15 @@ class _Search:
     `examine` may run on several threads. Only `record` changes the results, in the order of the plan.
 
     Attributes:
-        starved: by input topics, the run in which those topics were withheld from the service.
-        seen: the label and subject, such as ("lost", "invoices"), of each violation that a complete run
-            showed.
-        confirmed: the same for each violation that a second run confirmed.
-        stays_stopped: the kinds of error after which a complete run failed, and the application did not
-            restart.
-        unshared: the APIs whose faults run alone, because one of them showed a problem.
+        starved: runs in which the service's input was withheld, to see what it writes anyway. The key is the
+            withheld topics, joined by `|`.
+        seen: the (cause, subject) of each violation, such as ("lost", "invoices"), that appeared in a run
+            that was not ended early.
+        confirmed: the (cause, subject) of each violation that a second run confirmed.
+        stays_stopped: the kinds of error, as `_stopper` names them, after which the application stopped for
+            good and the test failed.
+        unshared: the APIs whose faults no longer share a run with other faults, because a fault in that API
+            has changed a run's result.
         has_passed_again: some rerun has passed, so the test can be repeated.
     """
 
@@ -228,7 +236,11 @@ class _Search:
         return assess_outcome(fault, outcome, baselines, self.scope.roles, frozenset(self.confirmed))
 
     def _sample(self, fault: Fault) -> tuple[Outcome, Assessment]:
-        """Run the test with a fault and judge it. Repeat a few times if luck may have hidden a bug."""
+        """Run the test with a fault, and return the run's outcome and its assessment.
+
+        A run can miss a bug by chance, as when records without a key happen to land in one partition. Such a
+        run is repeated, up to `_CHANCES_MAX` runs in all.
+        """
         for _ in range(_CHANCES_MAX):
             outcome = self.run(fault, may_end=True)
             found = self._assess(fault, outcome)
@@ -348,7 +360,10 @@ class _Search:
         return _Result(fault, first, clearance, caused)
 
     def _would_repeat(self, fault: Fault) -> bool:
-        """Whether this fault looks for a bug that is already reported for the same topic, group or server."""
+        """Whether a fault can be skipped, because a bug that it is designed to expose is already reported.
+
+        The bug must have been exposed by a fault of the same kind, at the same topic, group or server.
+        """
         for other, verdict in list(self.findings.verdicts.items()):
             is_same_site = (other.group or other.topic, other.target) == (
                 fault.group or fault.topic,
@@ -366,9 +381,10 @@ class _Search:
         return key in self.confirmed and (is_reported or bool(covering(self.accepted, fault, verdict)))
 
     def _hit_seeding(self, fault: Fault, outcome: Outcome) -> bool:
-        """Whether a fault hit only the test's own requests.
+        """Whether a fault hit only requests of the test's own clients, and none of the service's.
 
-        The order of requests varies between runs, so that can happen despite the plan.
+        Faults are planned to hit the service, but a fault picks its request by position, such as the third
+        Produce request, and the order of requests varies between runs.
         """
         hits = [hit for history in outcome.histories for hit in history.of("fault")]
         return (
@@ -384,9 +400,10 @@ class _Search:
         return control
 
     def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
-        """Run the fault again, and return the violations that recur.
+        """Run the test with the fault a second time, and return the `verdicts` that recur.
 
-        They must also hold in comparison with a new run without the fault.
+        The test is then run once more without the fault. A violation is dropped if it disappears when the
+        second run is compared with this new fault-free run.
         """
         last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
         if not (again := _identities(verdicts) & _identities(found.verdicts)):
@@ -398,7 +415,11 @@ class _Search:
         return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
     def _is_caused(self, fault: Fault, verdict: Verdict) -> bool:
-        """Whether the output in a violation really comes from the input, and not from another test."""
+        """Whether the output topic that a violation is about really depends on the service's input.
+
+        Something else, such as another test, may write to that topic. If in doubt, the test is run with the
+        input withheld, to see whether the topic then gets fewer records.
+        """
         if not verdict.link or verdict.table:
             return True
         sources, sink = verdict.link
@@ -496,7 +517,10 @@ def _explains(verdict: Verdict, difference: Difference) -> bool:
 
 
 def _has_waited(history: History) -> bool:
-    """Whether a run lasted long enough after its last fault, join or delivery for a consumer to return."""
+    """Whether a run went on long enough to conclude that a silent consumer has stopped for good.
+
+    It did if more than `_STAYED_AWAY_MS` passed after the last fault, group join or delivery of records.
+    """
     moves = history.of("fault", "joined", "delivered")
     return not moves or history.events[-1].time_ms - moves[-1].time_ms > _STAYED_AWAY_MS
 
@@ -528,19 +552,21 @@ def search(
     jobs: int = 1,
     is_strict: bool = False,
 ) -> Findings:
-    """Run a test with its faults, in at most `budget` planned runs, and return which of them break it.
+    """Rerun a test with each fault, in at most `budget` planned runs, and return which faults break it.
 
-    A fault breaks the test if it gives the same verdict twice, and the test then passes without it.
+    A fault breaks the test if two runs with it show the same violation, and a run without it then passes.
 
     Args:
         name, replay: functions that return a fault's display name, and the command that replays it.
         show: prints each result.
-        accepted: known findings, as `check_acceptance` returns them.
-        baselines: the histories of the first run.
+        accepted: the entries of the user's `accept` list, which name the bugs to tolerate.
+        baselines: the events that each broker or cluster recorded in a run without a fault.
         is_one_test: no other test writes to the brokers.
-        run_until: like `run`, but may end the test as a failure once its second argument returns True.
-        jobs: how many runs may be under way at once, on other threads. After an error, the caller ends them.
-        is_strict: a run that was not judged is tried once more.
+        run_until: like `run`, but also takes a function to call while the run is idle. If that function
+            returns True, the test may be ended early as a failure.
+        jobs: how many runs may be in progress at once, on other threads. If `search` raises, the caller must
+            stop the runs that are still in progress.
+        is_strict: if a fault's run could not be judged, run that fault once more.
     """
     # Only a history shows which of several faults hit.
     runs = _within(_runs(faults) if baselines else [[fault] for fault in faults], budget)

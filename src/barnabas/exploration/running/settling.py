@@ -40,13 +40,15 @@ _LETTERS_MAX: Final = 500
 
 
 class Settling:
-    """Runs a fault's extra steps on one broker or cluster, and waits for the service at the end of the run.
+    """Runs a fault's `Script` on one broker or cluster, and waits for the service at the end of a test run.
+
+    The script has the steps that a broker cannot take itself, such as killing the service or adding input.
 
     Args:
         waits_for_lag: whether the end of the run waits until the service has consumed its input.
 
     Attributes:
-        has_backlog: the fault has added input records after the test's body.
+        has_backlog: the script has produced extra input records after the test's body ended.
     """
 
     def __init__(
@@ -81,7 +83,12 @@ class Settling:
             self._play(steps, rules)
 
     def read_at_first_write(self, withholding: Rule) -> None:
-        """Snapshot the service's tables at the test's first write, before that record is delivered."""
+        """Start a thread that snapshots the service's tables when the test produces its first record.
+
+        Args:
+            withholding: a broker rule that keeps records from consumers. It is removed after the snapshot, so
+                the snapshot shows the tables before the service has processed anything.
+        """
 
         def steps() -> None:
             if self._stage.wait_for(lambda: self._stage.of("seeded", "stored")):
@@ -98,7 +105,10 @@ class Settling:
         self._threads[-1].start()
 
     def end(self) -> bool:
-        """Stop the threads that run the fault's extra steps. Return whether they triggered the fault."""
+        """Stop the background threads, such as the one that waits to kill the service.
+
+        Return True if the fault has a `Script` and was triggered during the run.
+        """
         self._stage.is_over.set()
         for thread in self._threads:
             thread.join()
@@ -172,7 +182,11 @@ class Settling:
         return min(waits, default=SHORT_WAIT_MS)
 
     def _late_topics(self) -> list[str]:
-        """Return the topics that were first written after a failed attempt, as a dead letter topic is."""
+        """Return the topics that may be dead letter topics.
+
+        A topic counts if nothing was produced to it until after a Produce request, database call or HTTP call
+        had failed.
+        """
         is_late, has_failed = dict[str, bool](), False
         for event in self._stage.events:
             if event.kind in ("seeded", "stored", "refused"):
@@ -181,7 +195,11 @@ class Settling:
         return [topic for topic in is_late if is_late[topic]]
 
     def _note_letters(self) -> None:
-        """Record which input records are in each topic and table that may hold dead letters."""
+        """Add events to the run's history that say which input records the service may have dead-lettered.
+
+        This is done only after a Produce request or a call has failed. It searches the new rows of every
+        table, and the topics that were first written after the failure.
+        """
         stage, late = self._stage, self._late_topics()
         if not stage.of("refused", "call failed", "call unanswered"):
             return
@@ -211,9 +229,11 @@ class Settling:
 
 
 def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
-    """Return an event that says which input records the dead letters in one topic or table contain.
+    """Match the possible dead letters in one topic or table to the input records that they quote.
 
-    Its `count` is the number of dead letters that may be about some input record.
+    Return a copy of `place`, the event that names the topic or table. Its `records` are the input records
+    whose value or key appears in a dead letter. Its `count` is the number of dead letters that quote an input
+    record or may refer to one.
     """
     records, count = list[tuple[str, str]](), 0
     for letter in letters:

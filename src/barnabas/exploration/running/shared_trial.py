@@ -38,15 +38,18 @@ _EXIT_WAIT_S: Final = 5
 
 
 class SharedTrial:
-    """Passes the fault and the results of one run between `barnabas run` and its command, through a
-    directory.
+    """The directory through which `barnabas run` communicates with its command during one run.
+
+    The command may start test brokers of its own. They read the fault to inject from the directory, and write
+    their results there.
 
     Attributes:
         guests: after `collect`, how many brokers and clusters the command started.
-        lost: after `collect`, how many of them never gave their request counts.
-        reports: after `collect`, their reports that are relevant to a failure.
-        is_used: after `finish`, whether the finished broker got a request.
-        has_old_guest: after `collect`, whether a history may be from 0.7.0 or earlier.
+        lost: after `collect`, how many of the command's brokers and clusters never wrote their results.
+        reports: after `collect`, the diagnostic reports of the command's brokers, to show if it failed.
+        is_used: after `finish`, whether the broker that was passed to `finish` received any request.
+        has_old_guest: after `collect`, whether the command may have started a broker of Barnabas 0.7.0 or
+            earlier.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -93,11 +96,12 @@ class SharedTrial:
 
     @classmethod
     def join(cls, *, leaves_group: bool = True) -> SharedTrial | None:
-        """Join the enclosing `barnabas run`; return None without one.
+        """Open the shared directory of the `barnabas run` that this process runs under, or return None.
 
         Args:
-            leaves_group: leave the process group that the time limit kills, so that this process can still
-                report a fault that made the command hang.
+            leaves_group: move this process out of the command's process group. `barnabas run` kills that
+                group at its time limit, and this process must survive to report a fault that made the command
+                hang.
         """
         if not (directory := os.environ.get(VARIABLE)) or not os.access(directory, os.W_OK):
             return None
@@ -170,7 +174,11 @@ class SharedTrial:
                 self._note("left open" if is_left_open else "closed", kafka.report())
 
     def collect(self) -> tuple[bool, Seen]:
-        """End the run. Return whether the fault hit, and the highest request count per broker and API."""
+        """End the run, and read the results that its brokers wrote.
+
+        Return whether the fault was triggered, and the number of requests by broker id and API. If the
+        command started several brokers with the same id, the highest of their counts is used.
+        """
         with suppress(TimeoutError):  # a build daemon keeps its test server
             wait_while(lambda: not try_exclusive_lock(self._results), _EXIT_WAIT_S)
         os.close(self._results)
@@ -193,7 +201,10 @@ class SharedTrial:
         return sorted(self._directory.glob("histories/*"))
 
     def histories(self) -> list[History]:
-        """After `collect`, return the history of each broker or cluster, if they were asked for."""
+        """Return the recorded events of each broker or cluster. Call this after `collect`.
+
+        The list is empty unless `create` was called with `wants_histories`.
+        """
         return [History.parse(path.read_text()) for path in self.history_files]
 
     def _read(self, name: str) -> list[Any]:

@@ -56,12 +56,14 @@ _BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
 class Script:
     """The steps of a fault that run in the test's process, such as killing the service or adding input.
 
-    A script that has no broker rule records the `fault` event itself.
+    A broker normally records a `fault` event when a fault's rule matches a request. If the fault has no such
+    rule, its script must record the event.
 
     Attributes:
-        during: called with the fault's rule before the test. It returns a function that a thread runs during
-            the test. Rules that it adds to the exit stack are removed when that thread ends.
-        after: runs after the test's body, once the service has caught up. It ends with `Waiting.wait`.
+        during: called before the test starts. It returns a function for a thread to run during the test, or
+            None. Broker rules that it adds to its ExitStack argument are removed when that thread ends.
+        after: called after the test's body, once the service has consumed its input. Before it returns, it
+            must wait for the service again with `Waiting.wait`.
     """
 
     during: Callable[[Stage, Fault, Rule, ExitStack], Callable[[], None] | None] | None = None
@@ -83,9 +85,11 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
 def _lasting_refusal(
     stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
 ) -> Callable[[], None] | None:
-    """Stop refusing the service's output once the service has exited or left its group twice after a refusal.
+    """Return a function that ends a permanent rejection of Produce requests once the service gives up.
 
-    A service that keeps retrying is still refused, because it may yet drop the record.
+    The service has given up when it has twice responded to a rejection by exiting or leaving its group. While
+    it only retries, the rejection continues, because the service may yet drop the record. Return None if the
+    fault is not a permanent one.
     """
 
     def has_stopped_twice() -> bool:
@@ -154,9 +158,10 @@ def _rebalance_held(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) ->
 
 
 class _Copies:
-    """Writes copies of the test's input records to one topic, and finds them in the service's output.
+    """Produces copies of the test's input records to one topic, and finds them in the service's output.
 
-    A marked copy carries a unique number in its ids, by which its output is recognised.
+    A copy can be *marked*: a unique number is put into its key and id fields. An output record or row that
+    contains the number is then known to come from that copy.
     """
 
     def __init__(self, stage: Stage, fault: Fault, waiting: Waiting) -> None:
@@ -178,9 +183,9 @@ class _Copies:
         self._start = len(stage.events)
 
     def probe(self) -> bool:
-        """Send a few copies of an input record before the fault, to learn what output they normally cause.
+        """Before the fault, produce a few copies of an input record to learn what output they cause.
 
-        Return False if the service stalls at them.
+        Return False if the service does not finish processing the copies.
         """
         if not self._models:
             return True
@@ -229,9 +234,10 @@ class _Copies:
         self._stage.note(Event(kind="backlog", topic=self._topic, count=number))
 
     def add(self, number: int) -> None:
-        """Write `number` copies of the test's input records.
+        """Produce `number` copies of the test's input records.
 
-        Each gets a unique id, unless copies with new ids turned out to produce no output.
+        If `probe` found that the service writes output for copies with new ids, each copy gets a unique id.
+        Otherwise the records are copied unchanged.
         """
         if self._offsets:
             self._write_marked(number)
@@ -285,9 +291,10 @@ class _Copies:
         return traces
 
     def _usual_traces(self) -> list[Event]:
-        """Return an event for each output topic and table that has the unique ids of copied records.
+        """Find the copied input records in the service's output, by the unique id that each copy carries.
 
-        Topics that the test's own records never reached are omitted, because they hold dead letters.
+        Return one event for each topic or table in which any is found. A topic that the service did not write
+        to during the test's body is omitted, because it is assumed to be a dead letter topic.
         """
         return [trace for trace in self._traces() if trace.topic in ("", *self._outputs)]
 
