@@ -1,12 +1,15 @@
 """Injects faults into a service's calls to its database or another server, and records those calls.
 
-Both a proxy and a library's wrapper of a data source report their calls here. Only the size and a short hash
-of each request are kept.
+The calls are reported by a TCP proxy, or by a test library that wraps the service's `DataSource`. Only the
+size and a short hash of each request are kept.
 
-A *work* call follows the delivery of a record, and has a request that was not seen before the first delivery.
-In a service without Kafka input, any new request is work. All other calls, such as health checks, are
-*background* calls, which an exploration does not aim faults at. A call does not prove that anything was
-stored; only reading the store does.
+An exploration aims faults only at *work* calls, which the service makes to process its input. All others,
+such as health checks, are *background* calls. To tell them apart, the requests made before the first Kafka
+record is delivered are remembered. After that delivery, a call is work if its request is not among them, or
+if it directly follows such a call on its connection, as a COMMIT does. For a service that reads no topic, the
+first occurrence of each request counts as new.
+
+A call does not prove that anything was stored. Only reading the database does.
 """
 
 from __future__ import annotations
@@ -36,15 +39,18 @@ _KILL_WAIT_S: Final = 1
 
 @dataclass(slots=True, kw_only=True)
 class Call:
-    """One request of the service to a server, up to the first byte of the response.
+    """One request from the service under test to a database or another server.
+
+    The call lasts until the first byte of the response.
 
     Attributes:
-        connection: the id of the first call on its connection.
-        number: its position among the calls that the service made to this server for its input; 0 for a
-            background call, such as a health check.
-        is_new: its request was not seen before the first delivery.
-        opening: identifies one of a connection's first calls by the hash of the first request and the sizes
-            of the later ones. All logins then look alike, although each has a random nonce.
+        connection: identifies the call's connection by the id of the first call that was made on it.
+        number: counts, from 1, the calls that the service made to this server to process its input. It is 0
+            for a background call, such as a health check.
+        is_new: the service did not make the same request before it received its first Kafka record.
+        opening: a fingerprint for recognising a login, whose bytes differ each time because of a random
+            nonce. It holds the hash of the connection's first request and the sizes of the requests since. It
+            is empty after the first few calls of a connection.
         fault: the fault that hit this call.
     """
 
@@ -69,7 +75,12 @@ class Call:
 
 @dataclass(slots=True)
 class _Installed:
-    """An installed fault rule for database or HTTP calls. `state` is shared with the test's `faults.Rule`."""
+    """An installed fault rule for database or HTTP calls.
+
+    Attributes:
+        state: the hit count and flags such as `is_removed`. The `faults.Rule` that the test holds reads and
+            changes the same dict.
+    """
 
     kind: CallFault
     state: dict[str, Any]
@@ -118,7 +129,10 @@ class Calls:
         self.observers = Observers()
 
     def record(self, journal: Journal | None) -> None:
-        """Record the calls in `journal` from now on, or stop for None. Close the previous journal."""
+        """Record the database and HTTP calls in `journal` from now on. None stops the recording.
+
+        The previous journal is closed.
+        """
         with self._changed:
             if self.journal:
                 self.journal.close()
@@ -167,7 +181,8 @@ class Calls:
 
         Args:
             previous: the preceding call on the same connection.
-            is_write: count the call as work on a record, even if the same request was seen in the background.
+            is_write: the call is known to be a write. It then counts as processing input even if the service
+                made the same request before it received any record, which otherwise marks a background call.
         """
         if self.is_recording:
             self.observers.before_call(target)

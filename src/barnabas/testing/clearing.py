@@ -39,7 +39,11 @@ def clear(
 ) -> None:
     """Abort open transactions, and delete quotas, dynamic configs, ACLs, groups, users and topics.
 
-    The users and topics in the `kept_*` arguments stay.
+    Args:
+        kept_users, kept_topics: the users and topics that are not deleted.
+        config: the settings that the brokers were started with.
+        has_elr: whether eligible leader replicas (KIP-966) are enabled. The cluster's `min.insync.replicas`
+            then cannot be deleted, so it is reset to its value in `config`.
     """
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))

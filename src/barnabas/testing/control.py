@@ -51,9 +51,10 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 
 
 def _methods(name: str) -> set[str]:
-    """Return all JSON-RPC method names.
+    """Return the JSON-RPC method names among which to look up `name`.
 
-    The `schemas.*` methods are slow to import, so they are included only if `name` is not another method.
+    Listing the `schemas.*` methods needs a slow import. So they are left out if `name` is one of the other
+    methods.
     """
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")

@@ -67,30 +67,35 @@ _RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
 class Event:
     """One event of a test run, such as a delivery or a commit. It is one line of a history file.
 
-    Fields listed in `_RELEASED_NAMES` are also available under those names, for compatibility only.
+    The history file stores some fields under another field's name, such as a request's `api` under `detail`.
+    `_RELEASED_NAMES` lists these pairs, and both attributes of a pair hold the value.
 
     Attributes:
-        topic: its topics, separated by spaces. Only a request, and a fault in one, can have several.
+        topic: the topic's name. A `request` or `fault` event can have several names, separated by spaces.
         topic_id: a hash, which changes when the topic is recreated.
         offset: a position in the partition, or -1 if unknown.
         end: the offset after the last delivered record.
         count: the number of records, or of rows.
         transaction: the transactional id.
         detail: a remark for reports.
-        records: each record's key and `value_hash`. A null key is empty, and any key but short text is a
-            hash.
-        producer: the guarantees of the producer that sent a batch.
-        target: the name of a proxy, a data source or an observer.
+        records: a (key, hash of the value) pair for each record. A key that is not short ASCII text is hashed
+            too, and a null key is the empty string.
+        producer: whether a batch came from an idempotent producer or was sent with acks=0; otherwise empty.
+        target: the name of the database or other server that was called or read, as given to `proxy`,
+            `observe` or `begin_call`.
         is_service: the request came through the listener reserved for the service under test.
         number: the event's position in a `History`.
         broker: the broker's position in its cluster.
-        sequence: a request's number among those of its API. For a database or HTTP call, its number among the
-            calls to that server, or 0 for a background call.
+        sequence: how many earlier requests of the same API the broker has counted. For a database or HTTP
+            call, the call's number among those made to that server to process input, from 1. It is 0 for a
+            background call, such as a health check.
         digest, size_bytes: the hash and size of a call's request.
         ending: how a transaction ended.
-        added, removed: the (table, row) pairs that changed since the previous reading of a store.
-        offsets: the offsets of the added input records whose ids were found in a topic or table, one entry
-            for each row.
+        added, removed: the (table, row) pairs that appeared in or vanished from the service's database since
+            the previous snapshot.
+        offsets: set in a `traced` event. Some faults write copies of a test's input record, each with a
+            unique id, and then search an output topic or table for those ids. This lists the input offset of
+            each copy that was found, once for each row or record that contains its id.
     """
 
     kind: Kind

@@ -54,7 +54,8 @@ class FaultContext(RequestContext):
     """A request context that applies a fault rule to the response.
 
     Args:
-        failed: the error response for the topic that an error rule removed from the request.
+        failed: when a fault fails only some topics of a request, the error response for those topics. The
+            other topics are handled normally, and the two responses are merged.
         completion: records the response in the history.
 
     Attributes:

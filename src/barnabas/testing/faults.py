@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
 
 class InputMatch(TypedDict, total=False):
-    """The request filters for a fault that takes its topic as an argument, such as `add_poison`."""
+    """The request filters for a fault that changes the records of one topic, such as `add_poison`.
+
+    Each has the same meaning as in `Match`.
+    """
 
     client_id: str
     after: int
@@ -31,15 +34,17 @@ class InputMatch(TypedDict, total=False):
 
 
 class Match(InputMatch, total=False):
-    """Which requests a rule applies to. Counts are per broker.
+    """The filters that select the requests that a fault affects. Each broker counts requests on its own.
 
     Attributes:
-        topic, client_id, group: match only requests with this value. In a topic, `*` is a random part.
+        topic, client_id, group: match only requests with this value. In a topic name, `*` stands for a part
+            that looks random, such as a UUID, and not for any text.
         after: let this many matching requests pass first.
-        times: stop after this many hits; unlimited by default.
-        probability, seed: hit this share of the requests; the same seed makes the same choices.
-        from_record: begin at the request that stores or commits this record, counted from 1 over all
-            partitions. Only for `hold_output`, `refuse_output` and `take_partitions`.
+        times: stop after affecting this many requests; unlimited by default.
+        probability, seed: affect this share of the requests; the same seed makes the same choices.
+        from_record: with N, begin at the request that stores or commits the Nth record. Records are counted
+            by adding up the offsets of all matching partitions. Only for `hold_output`, `refuse_output` and
+            `take_partitions`.
     """
 
     topic: str
@@ -48,7 +53,13 @@ class Match(InputMatch, total=False):
 
 
 class CallMatch(TypedDict, total=False):
-    """Which database or HTTP calls a fault hits. `target` is a proxy's name; see `Match` for the others."""
+    """The filters that select the database or HTTP calls that a fault affects.
+
+    Attributes:
+        target: match only calls to this server, by the name given to `proxy` or `begin_call`.
+        after: let this many matching calls pass first.
+        times: stop after affecting this many calls.
+    """
 
     target: str
     after: int
@@ -151,7 +162,11 @@ class Faults:
         # fmt: on
 
     def add_partitions(self, topic: str, count: int = 2) -> Rule:
-        """Give a topic more partitions, now or when it is created. `produce` spreads keyless records."""
+        """Add `count` partitions to a topic, now or when the topic is created.
+
+        While this rule is installed, the `produce` helper spreads records without a key over all of the
+        topic's partitions, instead of writing them to partition 0.
+        """
         rule = self._add("add_partitions", topic=topic, count=count)
         running = [node for node in self._nodes() if node.is_running]
         with Cluster([(HOST, node._internal_port) for node in running]) as client:

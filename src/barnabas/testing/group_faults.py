@@ -52,10 +52,13 @@ def is_joining_or_leaving(key: int, request: Any) -> bool:
 
 
 class Replacements:
-    """The group members whose partitions a fault took. Their commits and heartbeats fail until they rejoin.
+    """Tracks the group members that a fault treats as having lost their partitions.
 
-    After a refused commit, franz-go rejoins but keeps its position. So a member that must re-read its records
-    stays in this set until it also fetches its committed offsets, or until one of its heartbeats has failed.
+    Their commits and heartbeats fail until they rejoin.
+
+    Some faults need the member to read its records again, and a rejoin does not guarantee that: after a
+    refused commit, franz-go rejoins but keeps its position. Such a member is tracked until it has also
+    fetched its committed offsets, or until it rejoins after a failed heartbeat.
     """
 
     def __init__(self) -> None:
@@ -95,9 +98,11 @@ class Replacements:
         return self._members.get(member)
 
     def take_predecessors(self, key: int, request: Any) -> list[str]:
-        """At a new member's JoinGroup, forget and return the members whose partitions a fault took.
+        """Return the ids of the members to evict when a new member joins their group, and stop tracking them.
 
-        The caller evicts them, because the join would otherwise wait for their session timeout.
+        These are the members that lost their partitions to a fault and have not rejoined. Unless they are
+        evicted, the join waits for their session timeout. The list is empty for any request but the first
+        JoinGroup of a dynamic member.
         """
         if key != ApiKey.JOIN_GROUP or request.member_id or request.group_instance_id:
             return []
@@ -133,11 +138,12 @@ class ServiceMembers:
 
 
 class Withholding:
-    """Lets a consumer fetch `rule.count` records of a topic, and withholds the rest until `is_over`.
+    """Lets consumers fetch `rule.count` records of a topic, and removes the rest from Fetch responses.
 
     Attributes:
-        limit_ms: the withholding ends by itself this long after the last allowed record.
-        last_key: the key of the last allowed record.
+        is_over: once True, all records are delivered again.
+        limit_ms: how long after the last allowed record `is_over` becomes True by itself.
+        last_key: the key of the last record that was let through.
     """
 
     def __init__(self, rule: FaultRule, topic: str | None, limit_ms: int) -> None:
@@ -180,7 +186,8 @@ class Withholding:
 class BatchCut(Withholding):
     """Delivers some records of a topic, and withholds the rest until a group has rebalanced.
 
-    The test cannot end while records are missing, so its consumer stays until its next heartbeat.
+    The rebalance is triggered at a heartbeat, and a fast test could finish before its consumer sends one.
+    Withholding records keeps the test waiting until then.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -193,7 +200,11 @@ class BatchCut(Withholding):
         return self._cut_ms is not None
 
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
-        """Whether the fault acts on a request: a Fetch to cut short, or the heartbeat to rebalance at."""
+        """Advance the fault's state with a request, and return whether the fault must act on that request.
+
+        It acts on each Fetch while records are withheld, and on the one request, usually a heartbeat, that is
+        failed to trigger the rebalance.
+        """
         if self.is_over or key == ApiKey.FETCH:
             return not self.is_over
         if key == ApiKey.OFFSET_FETCH:  # the only request in which every kind of group names its topics
@@ -221,11 +232,12 @@ class BatchCut(Withholding):
 
 
 class Replay(BatchCut):
-    """Delivers some records and interrupts the consumer before its commit, so that it reads them again.
+    """Makes a consumer read some records twice, by interrupting it before it has committed them.
 
-    The interruption comes at the first commit after a delivery, or else at a later heartbeat. Further records
-    are withheld until a member has rejoined and fetches its committed offsets. A broker that is not the
-    coordinator stops withholding when a consumer fetches the first records again.
+    The fault delivers the first records and withholds the rest. It interrupts the consumer at its next
+    commit, or at a heartbeat if no commit comes in time. The withholding ends when a member has rejoined and
+    fetches its committed offsets. Only the group's coordinator sees those requests, so any other broker stops
+    withholding when a consumer fetches the first records again.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -285,9 +297,10 @@ class Replay(BatchCut):
         )
 
     def interrupts_output(self) -> bool:
-        """Whether to interrupt the service at this Produce request, and if so count a hit.
+        """Return whether to interrupt the service under test at the Produce request that it has just sent.
 
-        The service is interrupted at its first Produce request after it received records.
+        This is True at most once, for the first Produce request after the service received records, and then
+        counts as a hit of the fault rule.
         """
         if self.is_over or self._rebalanced is not None or not self._has_delivered:
             return False

@@ -26,7 +26,11 @@ if TYPE_CHECKING:
 
 
 class Recording(Protocol):
-    """A listener that is notified when one of the test's waits ends, and when the test's body ends."""
+    """The callbacks through which an exploration follows a running test.
+
+    `read_early` is called when `wait_for_records` or `wait_until_consumed` succeeds. `settle` is called when
+    the test's body ends.
+    """
 
     def read_early(self) -> None: ...
     def settle(self) -> None: ...
@@ -40,10 +44,12 @@ class Hooks:
     """The access that exploration has to one test broker or cluster, beyond the public API for tests.
 
     Attributes:
-        trials: context managers that are entered after the brokers start and before the seed is written, so
-            that a fault can change the seeded input.
-        on_report: called with each report that the test requests.
-        why_give_up: polled during the test's waits, which fail if it returns a reason.
+        trials: functions that each return a context manager, which stays entered until the brokers close. It
+            is entered before the initial topics and records are created, so it can install a fault that
+            changes those records.
+        on_report: called with the text of each failure report that `KafkaBase.report` builds.
+        why_give_up: polled by helpers such as `wait_for_records`. If it returns a reason, the helper raises
+            TimeoutError with that reason at once.
     """
 
     def __init__(self, kafka: KafkaBase) -> None:
@@ -102,10 +108,11 @@ def combined(rules: Iterable[Rule]) -> Rule:
 
 
 def mark_rule(rule: Rule, flag: Literal["is_kept", "is_prolonged"]) -> None:
-    """Set a flag on a rule.
+    """Extend the life of an installed fault rule.
 
-    `is_kept` makes it survive `faults.clear` and restarts, and `is_prolonged` makes it last beyond its own
-    duration.
+    Args:
+        flag: `is_kept` makes the rule survive `faults.clear` and broker restarts. `is_prolonged` makes a
+            delay or outage of database or HTTP calls last until the rule is removed, whatever its `seconds`.
     """
     for _, state in rule._installed:
         state[flag] = True
@@ -121,7 +128,10 @@ def end_rule(rule: Rule) -> bool:
 
 
 def count_requests(node: Node) -> dict[str, int]:
-    """Start counting requests by API, and return the counts. They are complete only after `end_count`."""
+    """Start counting a broker's requests by API, and return the dict that will hold the counts.
+
+    The dict is complete only after `end_count`.
+    """
     return node._count_requests()
 
 

@@ -77,7 +77,8 @@ class FaultBroker(Broker):
     """A broker that accepts the `faults` admin command.
 
     Args:
-        may_restart: allows `restart` rules; the caller must then start the `successor`.
+        may_restart: allow fault rules that restart the broker. Such a rule only makes `run` return, so the
+            caller must then run the new broker that `successor` returns.
     """
 
     _dispatcher: FaultDispatcher
@@ -142,9 +143,9 @@ class Incoming:
     """A client's request, as fault rules see it.
 
     Attributes:
-        request: the decoded request; None if nothing needs it, or if the ordinary request path must reject
-            it.
-        completion: records the response in the history.
+        request: the decoded request. It is None if decoding was skipped as unnecessary, or if the request is
+            malformed or has an unsupported version.
+        completion: a callback that records the response in the test run's history file.
     """
 
     services: Services
@@ -217,8 +218,10 @@ class Incoming:
 class FaultDispatcher(Dispatcher):
     """A request dispatcher that applies the first matching fault rule to each request.
 
-    Its methods are the actions from which faults are built. Requests on the internal listener get only the
-    faults that change a topic's input.
+    The fault classes in `kinds` act by calling its methods, such as `fail`, `drop` and `hold`.
+
+    Test helpers such as `produce` connect through the internal listener. Their requests are exempt from
+    faults, except those that add records or partitions to a topic, such as `add_poison`.
 
     Attributes:
         reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
@@ -275,9 +278,11 @@ class FaultDispatcher(Dispatcher):
         self._last_id = max(self._rules, default=0)
 
     def faults_command(self, reactor: Reactor, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Run the `faults` admin command; most subcommands return the rules, time and traffic counts.
+        """Run the `faults` admin command.
 
-        Rules that it removes are listed one last time, with their final hits.
+        Most subcommands return the fault rules, the broker's time, request counts, and recent errors and
+        fetches. After `remove` or `clear`, the result still lists the removed rules, so that the caller gets
+        their final hit counts.
         """
         self.reactor, clock, listed = reactor, self.services.clock, dict(self._rules)
         assert isinstance(clock, ShiftedClock)
@@ -499,9 +504,11 @@ class FaultDispatcher(Dispatcher):
         return frame if header.api_key == ApiKey.METADATA else _encoded(header, request)
 
     def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
-        """Handle a request from a test helper such as `produce`, and return the frame to serve.
+        """Prepare a request from a test helper such as `produce`, and return the frame to handle in its
+        place.
 
-        Its records are noted in the history, and faults that add unusual input are applied to them.
+        Produced records are logged in the test run's history. Faults that add records or partitions to a
+        topic, such as `add_poison`, are applied and may change the frame.
         """
         rules = [rule for rule in self._rules.values() if rule.kind.changes_input]
         if not (self._rules or self._recorder):

@@ -149,9 +149,9 @@ def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Coll
 def why_stuck(
     nodes: Sequence[Node], connect: Callable[[], Cluster], group: str, topics: Collection[str]
 ) -> list[str]:
-    """Return a diagnosis of why a group is stuck or behind, even if that has only just begun.
+    """Return the lines of a diagnosis of why a group is stuck or behind.
 
-    The list is empty if the brokers cannot be reached.
+    A problem is reported however briefly it has lasted. The list is empty if the brokers cannot be reached.
     """
     try:
         with connect() as client:
@@ -164,7 +164,11 @@ def why_stuck(
 def _finding_lines(
     nodes: Sequence[Node], connect: Callable[[], Cluster], used: Mapping[str, bool], verdicts: _Verdicts
 ) -> Iterator[str]:
-    """Yield the diagnoses of the groups that the test used, and add them to `verdicts`."""
+    """Yield the failure report's lines that diagnose each consumer group that the test used.
+
+    Each diagnosis is also stored in `verdicts` by client id, topic and partition, so that the report's
+    section on fetches can refer to it.
+    """
     diagnoses = []
     with connect() as client:
         collector = _collector(client, nodes)
@@ -194,7 +198,12 @@ def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[s
 
 
 def _partition_lines(topic: str, lines: Mapping[str, bool]) -> Iterator[str]:
-    """Yield at most _PARTITIONS_MAX of a topic's report lines, preferring those that map to True."""
+    """Yield at most `_PARTITIONS_MAX` report lines for a topic, and then how many were left out.
+
+    Args:
+        lines: maps each partition's line to whether it is notable, for example because the partition has lag.
+            Notable lines are the last to be left out.
+    """
     shown = set(sorted(lines, key=lambda line: not lines[line])[:_PARTITIONS_MAX])
     yield from (line for line in lines if line in shown)
     if left := len(lines) - len(shown):
@@ -238,9 +247,10 @@ def _fetch_lines(
     used: Mapping[str, bool],
     verdicts: _Verdicts,
 ) -> Iterator[str]:
-    """Yield a report line with each connection's fetch position.
+    """Yield the failure report's lines that say at which offset each consumer last fetched, and why.
 
-    A group member's line refers to the diagnosis of its group.
+    Args:
+        verdicts: the diagnosis of each consumer's group. A consumer that has one gets it as the explanation.
     """
     by_topic: dict[str, list[Mapping[str, Any]]] = {}
     for fetch in reversed(fetches):
@@ -272,9 +282,12 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Return a fetch's error, or explain the position of a consumer without a group.
+    """Return the error that a consumer's last fetch got, or else explain why it is at its current offset.
 
-    `explained` is the result of the `explain` command, which ignores faults and ACLs.
+    Args:
+        fetch: what the broker recorded about the consumer's fetches of one partition.
+        explained: the broker's dry run of a fetch at that offset, from the `explain` admin command. The dry
+            run ignores faults and ACLs.
     """
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}

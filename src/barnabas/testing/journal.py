@@ -1,4 +1,7 @@
-"""Lets the test process read the brokers' event file as it grows, and add the service's calls and exits."""
+"""Lets the test process read and append to the history file, in which the brokers log a test run's events.
+
+The test process adds the events that no broker sees, such as the database calls of the service under test.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,8 @@ class Journal:
 
     Attributes:
         is_used: whether any event has been written.
-        has_input: False if the service reads no topic, so its work does not wait for a delivery.
+        has_input: False if the service under test reads no topic. Its database and HTTP calls can then count
+            as work even though no record has been delivered.
     """
 
     def __init__(self, path: Path, *, has_input: bool = True) -> None:
@@ -47,7 +51,10 @@ class Journal:
             self._recorder.write(event)
 
     def has_delivery(self) -> bool:
-        """Whether a consumer has been sent a record. A broker writes that event before its response."""
+        """Whether any consumer has been sent a record, according to the history file.
+
+        A broker writes the `delivered` event before it sends the records, so the answer is never out of date.
+        """
         with self._lock:
             if not self._has_delivery:
                 self._has_delivery = any(event.kind == "delivered" for event in self._tail.read())

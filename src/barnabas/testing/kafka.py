@@ -296,7 +296,10 @@ class KafkaBase:
         self._stored.undo()
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
-        """Start the processes; return each ignored setting with the reason."""
+        """Start the broker and controller processes.
+
+        Return a dict that maps each setting that has no effect to the reason why.
+        """
         raise NotImplementedError
 
     def _start_brokers(
@@ -383,12 +386,12 @@ class KafkaBase:
 
     @property
     def console_url(self) -> str:
-        """The web console of the first running broker, which needs `console=True`."""
+        """The URL of the first running broker's web console. Needs `console=True`."""
         return self._running()[0].console_url
 
     @property
     def schema_registry_url(self) -> str:
-        """The schema registry of the first running broker, which needs `schema_registry=True`."""
+        """The URL of the first running broker's schema registry. Needs `schema_registry=True`."""
         return self._running()[0].schema_registry_url
 
     @cached_property
@@ -401,7 +404,10 @@ class KafkaBase:
         return Schemas(self, min(3, self._size))
 
     def login(self, user: str = USERNAME) -> Login:
-        """Return the client settings, such as `confluent_config`, for one of `users`."""
+        """Return an object with the client settings, such as `confluent_config`, for logging in as `user`.
+
+        The user is the default one, or one from the constructor's `users` argument.
+        """
         if arguments.text("user", user) not in self._passwords:
             raise ValueError(f"user must be one of {', '.join(self._passwords)}, not {user!r}")
         return Login(self.bootstrap_servers, self._security, user, self._passwords[user])
@@ -446,9 +452,12 @@ class KafkaBase:
         return client
 
     def _wait(self, obstacle: Callable[[Cluster], object], timeout: float) -> None:
-        """Poll until `obstacle` returns a false value.
+        """Call `obstacle` repeatedly until it returns a false value, or raise TimeoutError.
 
-        Keep polling through outages that another thread causes.
+        The wait continues while no broker is running, because another thread may be restarting one.
+
+        Args:
+            obstacle: returns a description of what is still missing.
         """
 
         def attempt() -> object:
@@ -612,7 +621,10 @@ class KafkaBase:
         self._read_early()
 
     def _read_early(self) -> None:
-        """Let exploration snapshot the service's tables now, as a test may empty them after its wait."""
+        """Let an exploration snapshot the service's database tables when a wait helper has succeeded.
+
+        The end of the test may be too late, because some tests delete the rows once they have checked them.
+        """
         if self.hooks.recording:
             self.hooks.recording.read_early()
 
@@ -763,7 +775,8 @@ class KafkaBase:
     def declare_service(self, groups: Sequence[str]) -> None:
         """Tell exploration that these consumer groups belong to the service under test.
 
-        The service runs in this process, and keeps running after the test's body.
+        Use it for a service that runs in the test's own process and keeps running after the test's body.
+        Exploration then waits for these groups to catch up before it checks the results.
         """
         names = [arguments.text("each of groups", group) for group in arguments.items("groups", groups)]
         for group in names or [""]:
@@ -778,17 +791,21 @@ class KafkaBase:
             self.hooks.recording.settle()
 
     def begin_call(self, target: str, request: str) -> dict[str, object]:
-        """Report the start of a database or HTTP call that does not go through a proxy.
+        """Report the start of a database or HTTP call that does not go through a proxy, so faults can hit it.
 
-        Return the `call` number, and the `action` that the caller must take: `pass`, `fail` or
-        `drop_response`.
+        Return a dict. Its `call` is the id to pass to `end_call`. Its `action` says what the caller must do:
+        make the call (`pass`), raise an error instead (`fail`), or make the call and then raise an error as
+        if the response were lost (`drop_response`).
         """
         data = arguments.text("request", request).encode(errors="replace")
         call = self.hooks.calls.begin(arguments.text("target", target), data, is_write=True)
         return {"call": call.id, "action": call.outcome}
 
     def is_down(self, target: str) -> bool:
-        """Whether a fault simulates an outage of the server `target`, so that connections must fail."""
+        """Whether a fault is simulating an outage of the database or other server named `target`.
+
+        Code that reports its calls with `begin_call` should fail new connections to that server meanwhile.
+        """
         return self.hooks.calls.is_down(arguments.text("target", target))
 
     def end_call(self, call: int, has_succeeded: bool = True) -> None:

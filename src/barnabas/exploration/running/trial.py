@@ -31,15 +31,16 @@ A broker is identified by its fixture and its position in the cluster.
 
 
 class Trial:
-    """Counts the requests that one broker or cluster gets from now on, and injects a fault, if any.
+    """Injects a fault, if any, into one broker or cluster for one run of a test, and counts its requests.
 
-    The counts and the fault continue across restarts.
+    The counts and the fault continue across broker restarts.
 
     Args:
-        history: a file to which the brokers append their history until `finish`.
-        has_records: whether that includes the keys and hashes of records.
-        waits_for_lag: whether the end of the run waits until the service has consumed its input.
-        reads_outcome: False to omit the outcome's events, which a reader of 0.8.0 or earlier rejects.
+        history: a file to which the brokers append the run's events until `finish`.
+        has_records: whether those events include the key and a hash of the value of each record.
+        waits_for_lag: whether the end of the run waits until the service under test has consumed its input.
+        reads_outcome: whether to record snapshots of the service's database tables and HTTP requests. Pass
+            False if Barnabas 0.8.0 or earlier will read the history file, because it rejects those events.
 
     Attributes:
         left_out: the ids of the brokers that were not running at the start.
@@ -93,25 +94,34 @@ class Trial:
             self._settling.begin()
 
     def settle(self) -> None:
-        """Mark the end of the test's body, and wait until a service that outlives the body has no lag.
+        """Mark the end of the test's body, and wait for the service under test to finish its work.
 
-        Later calls do nothing.
+        Consumer lag is waited for only if the service keeps running after the body. Later calls do nothing.
         """
         if self._settling:
             self._settling.run()
 
     def read_early(self) -> None:
-        """Snapshot the service's tables during the test's body, if the test may delete their rows."""
+        """Snapshot the service's database tables now, in case the test deletes their rows before it ends.
+
+        This does nothing unless the run's `Expectation` allows time for such snapshots.
+        """
         if self._settling and self._settling.early_readings:
             self._settling.early_readings.read_when_settled()
 
     def read_at_first_write(self, withholding: Rule) -> None:
-        """Snapshot the service's tables at the test's first write, and then let records be delivered."""
+        """Take the initial snapshot of the service's database tables when the test produces its first record.
+
+        An earlier snapshot could show rows that the test's setup then deletes.
+
+        Args:
+            withholding: a fault rule that keeps all records from consumers. It is removed after the snapshot.
+        """
         if self._settling:
             self._settling.read_at_first_write(withholding)
 
     def discard_history(self) -> None:
-        """After `finish`, delete the history of a broker that was no part of the test."""
+        """Delete the history file. Call it after `finish`, if the test turned out not to use this broker."""
         if self._history:
             self._history.unlink()
 
@@ -121,7 +131,10 @@ class Trial:
             mark_rule(self._rule, "is_kept")
 
     def finish(self) -> bool:
-        """Complete the request counts in `seen`, remove the fault, and return whether it hit a request."""
+        """End the run: remove the fault, stop recording, and store the final request counts in `seen`.
+
+        Return whether the fault was triggered.
+        """
         is_staged = self._settling is not None and self._settling.end()
         is_hit = self._rule is not None and end_rule(self._rule)
         if self._kafka.hooks.recording is self:

@@ -55,17 +55,21 @@ received the same records.
 
 
 class Waiting:
-    """Waits for the service to finish, by following deliveries, commits, output records and table changes.
+    """Waits for the service under test to finish processing its input.
+
+    Deliveries, commits, output records and changes to its database tables count as progress.
 
     Args:
-        lagging: the patterns of the groups whose commits are not waited for.
+        lagging: name patterns of the groups that keep some lag even without a fault, such as a group that
+            never commits. They only have to receive their input.
         lasting: a fault rule that would never end by itself. It is removed during the wait.
-        follows_lag: whether to wait for consumer lag to reach zero. False if the service stops with the
-            test's body, in which case only changes to its tables and HTTP requests are waited for.
+        follows_lag: whether to wait for consumer lag to reach zero. Pass False if the service stops when the
+            test's body ends. The wait then lasts only until its tables and HTTP requests stop changing.
         on_lag: called once, if a consumer still has lag when the fault has ended.
 
     Attributes:
-        ending: the events that say how the latest wait ended.
+        ending: how the latest wait ended: a `settled` event, or `stalled` or `still working` events that name
+            the groups with lag.
     """
 
     def __init__(
@@ -162,10 +166,11 @@ class Waiting:
         return len(self._exits_ms) >= _REREADS_MIN and self._now_ms < self._exits_ms[-1] + _REREADING_MS
 
     def _lagging(self) -> list[str]:
-        """Return the groups that have lag, or still wait for their first assignment.
+        """Return the service's consumer groups that have lag, or still wait for their first assignment.
 
-        For a group that does not commit, the lag is the input that it has not yet received. Records that the
-        service wrote itself do not count, because it may read them only at startup, to restore its state.
+        A group that does not commit has lag until it has been sent all of its input. Records that the service
+        itself produced are not input here, because it may read them only at startup, to restore its state.
+        Consumers without a group are listed as `NO_GROUP`.
         """
         if not self._follows_lag:
             return []
@@ -192,9 +197,10 @@ class Waiting:
         return lagging
 
     def _read(self) -> None:
-        """Snapshot the service's tables, and count a change as progress.
+        """Snapshot the service's database tables, and count a change since the last snapshot as progress.
 
-        If the tables cannot show progress, any new database or HTTP call counts instead.
+        Sometimes the comparison is not enough: there is no usable earlier snapshot, or a fault has added a
+        backlog of input. The service's latest database or HTTP call then counts as progress too.
         """
         previous = self._stage.readings.final
         self._stage.observers.read("after")
@@ -208,7 +214,8 @@ class Waiting:
         """Wait until the service has no lag and is idle. Return False if it stalls or takes too long.
 
         Args:
-            patience_ms: returns how long a service without lag must make no progress to count as settled.
+            patience_ms: returns how long to keep waiting for more output once the lag is zero. That time
+                starts again whenever the service makes progress.
         """
         began_s, lagging, checked, read_ms = now_s(), list[str](), (-1, -1), 0
         while True:

@@ -21,12 +21,14 @@ def _ended(history: History) -> History:
 
 
 def watcher(files: Callable[[], Iterable[tuple[Path, str]]], is_certain: IsCertain) -> Callable[[], bool]:
-    """Return a function to poll, which returns True once when the run may be ended.
+    """Return a function to poll during a test run, which says whether the run can be ended early.
 
-    After each second in which the histories have not grown, it judges them as if the run had ended.
+    Whenever the history files have not grown for a second, the function passes their events to `is_certain`
+    as if the run had ended there. It returns True the first time that `is_certain` does, and never again.
 
     Args:
-        files: returns each history file with its fixture.
+        files: returns the path of each history file, with the name of the fixture whose brokers write it.
+        is_certain: returns whether the run's result is already known from these histories.
     """
     size, due_s, has_fired = 0, float("inf"), False
 
