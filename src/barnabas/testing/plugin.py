@@ -1,8 +1,9 @@
-"""The interface through which test brokers call the exploration plugin, without importing it.
+"""The interface through which the test kit calls `barnabas.exploration` without depending on it.
 
-A test's process enters Barnabas through this package, so no caller can pass the plugin in. Instead the
-top-level package names its module. It is loaded only on request: by a pytest option, by `explore.start`, or
-under `barnabas run`.
+Tests import the test kit directly, so there is no higher layer that could pass in the implementation.
+Instead, `barnabas.TESTING_PLUGIN` names the module that implements `Plugin`. That module is imported only
+when an exploration is requested: by a pytest option, by the test server's `explore.start` method, or by
+`barnabas run`.
 """
 
 from __future__ import annotations
@@ -22,14 +23,17 @@ TRIAL_VARIABLE: Final = "BARNABAS_TRIAL_DIR"
 
 
 class EnclosingRun(Protocol):
-    """The `barnabas run` whose command started this test server."""
+    """A test server's link to `barnabas run COMMAND`, if COMMAND started the server.
+
+    Through it, the server's brokers record their history and get the fault that `barnabas run` chose.
+    """
 
     def including(self, kafka: KafkaBase) -> AbstractContextManager[None]: ...
     def finish(self, kafka: KafkaBase, *, is_left_open: bool = False) -> None: ...
 
 
 class ExploreMethods(Protocol):
-    """The object that has a test server's `explore.*` methods."""
+    """Handles the `explore.*` requests, such as `explore.start`, that a test server receives."""
 
     @property
     def is_running(self) -> bool: ...
@@ -38,7 +42,7 @@ class ExploreMethods(Protocol):
 
 
 class Plugin(Protocol):
-    """The functions through which the test kit calls exploration, whose module `load_plugin` imports."""
+    """The functions that exploration provides to the test kit. `load_plugin` returns them as a module."""
 
     def join_run(self, kafka: KafkaBase) -> AbstractContextManager[None]: ...
     def explore_methods(self) -> ExploreMethods: ...

@@ -45,10 +45,13 @@ def sleep(seconds: float) -> None:
 
 
 async def in_thread(wait: Callable[[], Result]) -> Result:
-    """Run a blocking function in a new thread and await it. Cancelling ends it at its next `sleep`.
+    """Run a blocking function in a new thread and await its result.
 
-    In the loop's executor, waits would starve the application's DNS lookups, and `asyncio.run` would wait for
-    a request to a frozen broker.
+    If the awaiting task is cancelled, the function's next call of this module's `sleep` raises.
+
+    The event loop's default executor is not used, for two reasons. Long waits would occupy the threads that
+    the application needs for DNS lookups. And `asyncio.run` joins those threads when it ends, so it would
+    hang on a request to a frozen broker.
     """
     import asyncio  # noqa: PLC0415 - slow to import
     from concurrent.futures import Future  # noqa: PLC0415

@@ -117,8 +117,9 @@ class _Relay:
             self._drop_responses()
 
     def _drop_responses(self) -> None:
-        """Disconnect the client, but still read the status of the HTTP requests that the
-        server has received.
+        """Disconnect the client, then read the server's outstanding HTTP responses without forwarding them.
+
+        Their status codes show whether the requests succeeded, even though the client never learns it.
         """
         shut_down_socket(self._client)
         with suppress(OSError):
@@ -129,11 +130,11 @@ class _Relay:
 
 
 class Proxy:
-    """Listens on loopback, and connects only to the address that it was given.
+    """A TCP proxy that listens on a loopback port and forwards every connection to one server.
 
     Attributes:
-        address: the given one, with the proxy's host and port.
-        requests: the HTTP requests that succeeded while the calls were recorded.
+        address: what clients connect to: the server's address or URL, with the proxy's host and port.
+        requests: the HTTP requests that got a 2xx response. They are collected only during an exploration.
     """
 
     def __init__(self, address: str, name: str, calls: Calls) -> None:

@@ -163,7 +163,11 @@ def kafka_cluster(request: pytest.FixtureRequest) -> Iterator[testing.KafkaClust
 
 @pytest.fixture(scope="session")
 def kafka_session_options() -> dict[str, Any]:
-    """The arguments of `kafka_session_broker`, and `reset_after_test`. Override this fixture to set them."""
+    """Override this fixture to configure `kafka_session_broker`.
+
+    Return a dict of `KafkaBroker` arguments. Add `"reset_after_test": True` to reset the broker's data after
+    each test.
+    """
     return {}
 
 
@@ -209,7 +213,10 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
 
 
 def _owned(config: pytest.Config) -> set[object]:
-    """Return the services, proxies and observers that end with a fixture."""
+    """Return the services, proxies and `observe` functions that were set up inside a fixture.
+
+    That fixture's teardown stops or removes them, so they can outlast a single test.
+    """
     owned: set[object] = vars(config).setdefault("_barnabas_owned", set())
     return owned
 

@@ -90,8 +90,9 @@ class Recorder:
     """Turns a broker's requests and responses into events, and appends them to the run's history file.
 
     Args:
-        position: this broker's position in its cluster.
-        has_records: False to omit record keys and hashes, which a reader of version 0.6.0 rejects.
+        position: this broker's index among the brokers of its cluster.
+        has_records: False to omit the `records` and `producer` fields of events. Barnabas 0.6.0 cannot read a
+            history file that has them.
     """
 
     def __init__(self, path: str, position: int, has_records: bool = True) -> None:
@@ -126,7 +127,14 @@ class Recorder:
         *,
         is_service: bool = False,
     ) -> Event:
-        """Record a request with its number within its API, and return that event."""
+        """Write a `request` event to the history, and return it.
+
+        A request that clients send continually, such as a Fetch, is written only once for each API and group.
+
+        Args:
+            number: how many requests of the same API the broker counted before this one.
+            is_service: the request came from the service under test.
+        """
         event = Event(
             kind="request",
             client=header.client_id,
@@ -146,7 +154,10 @@ class Recorder:
     def batches(
         self, services: Services, client: str, request: Any, connection: ClientConnection
     ) -> Iterator[Event]:
-        """Yield a `stored` event for each batch of a Produce request, without writing it."""
+        """Yield a `stored` event for each batch of a Produce request.
+
+        The events are not written to the history, because the batches' offsets and errors are not known yet.
+        """
         for topic in request.topic_data:
             for one in topic.partition_data:
                 with suppress(DecodeError):
@@ -180,9 +191,10 @@ class Recorder:
         header: RequestHeader,
         request: Any,
     ) -> Completion | None:
-        """Record the events that a request shows by itself, such as a group join or a seek.
+        """Write the events that are known as soon as a request arrives, such as a group join or a seek.
 
-        Return a callback for its response, or None if the response does not matter.
+        Other events depend on the response, such as whether a produced batch was stored. Return a callback
+        that takes the response and writes those, or None if the request has none.
         """
         client, image = header.client_id, services.image
         is_service = connection.listener_name == SERVICE_LISTENER
@@ -255,7 +267,11 @@ class Recorder:
                     self.write(Event(kind="sought", client=client, **place))
 
     def _complete(self, services: Services, events: list[Event], response: Any) -> None:
-        """Record a request's batches or commits as accepted or refused, by each partition's result."""
+        """Write the events of a Produce request or an offset commit, now that its response is known.
+
+        An event is written as refused if the response has an error for its partition, or if the response was
+        dropped.
+        """
         results = {}
         for topic in getattr(response, "responses", None) or getattr(response, "topics", ()):
             for one in structs(topic):

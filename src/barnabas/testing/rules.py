@@ -55,9 +55,10 @@ class FaultRule:
     """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`.
 
     Attributes:
-        only: the topics and groups whose requests the fault may hit, separated by `|`. DECLARED_SERVICE
-            stands for all requests of the service under test. Other requests are still counted. For a fault
-            in calls through a proxy, it is instead the hash of the one request to hit.
+        only: restricts the fault to requests for these topics or groups, separated by `|`. The value
+            DECLARED_SERVICE restricts it to requests from the service under test. Unlike with the `topic` and
+            `group` filters, excluded requests still count towards `after`. For a fault in a proxied database
+            or HTTP call, the value is instead the hash of the request to hit.
     """
 
     action: str
@@ -122,7 +123,10 @@ class FaultRule:
                 raise ValueError(f"{self.action} needs {'a topic' if name == 'topic' else 'an input'}")
 
     def note_write(self, topic: str) -> None:
-        """Track the order in which topics are first written, to resolve a filter such as `orders-*#2`."""
+        """Track the order in which topics are first written to, for filters that select a topic by it.
+
+        For example, `orders-*#2` means the second topic written to whose name matches `orders-*`.
+        """
         for text in f"{self.topic or ''}|{self.input or ''}|{self.only or ''}".split("|"):
             pattern, _, number = text.partition("#")
             if number.isdecimal() and pattern_of(topic) == pattern_of(pattern):
@@ -167,8 +171,10 @@ class FaultRule:
         self.hits, self.matched = hits, matched
 
     def has_reached_record(self, incoming: Incoming) -> bool:
-        """Count the records of a Produce request or commit, and return whether `from_record` has been
-        reached.
+        """Return whether a Produce request or an offset commit gets as far as record number `from_record`.
+
+        Records are counted by adding up, over all matching partitions, the latest offset that a request would
+        write up to or commit. This call updates that count. Without `from_record`, return True.
         """
         if not self.from_record:
             return True
@@ -193,7 +199,11 @@ class FaultRule:
     def fires(
         self, client_id: str, topics: Collection[str], groups: Collection[str], *, is_due: bool = True
     ) -> bool:
-        """Count a request against the rule's filters, and return whether the fault hits it."""
+        """Return whether to inject the fault into a request, and update the `matched` and `hits` counts.
+
+        Args:
+            is_due: False to spare this request. If it matches the filters, it still counts towards `after`.
+        """
         if self.hits == self.times or self.client_id not in (None, client_id):
             return False
         if self.topic is not None and not any(map(self.covers, topics)):

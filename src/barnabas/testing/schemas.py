@@ -1,6 +1,7 @@
-"""Implements `kafka.schemas`.
+"""The schema registry helpers that tests reach through the `schemas` attribute of a test broker.
 
-It uses the `_schemas` topic directly, so it needs no login and bypasses fault rules.
+They read and write the `_schemas` topic directly instead of calling the registry over HTTP. So they need no
+login, and injected faults do not affect them.
 """
 
 from __future__ import annotations

@@ -79,7 +79,11 @@ class Service:
         self._start()
 
     def _replicate(self) -> Service:
-        """Start a second instance. It is not restarted, and its start and exit are not in the history."""
+        """Start a second instance of the service, and return it.
+
+        Unlike the first, it is not restarted when it exits, and exploration records neither its start nor its
+        exit.
+        """
         replica = copy.copy(self)
         replica._begin(is_replica=True)
         self._kafka.hooks.services.append(replica)

@@ -29,12 +29,16 @@ def stored_on(node: Node) -> dict[str, Any]:
 
 
 class StoredConfigs:
-    """Changes the dynamic configs of a test's brokers, only for keys that a restart was given.
+    """Keeps dynamic configs from overriding the settings that a test passes to `restart`.
+
+    A dynamic config wins over a static setting with the same key, so it has to be replaced or deleted. Other
+    keys are left alone.
 
     Args:
         nodes: all brokers.
-        connect: returns a client of one broker.
-        declared_min_isr: the `min.insync.replicas` that the controller stored when it first started.
+        connect: returns a client that is connected to the given broker.
+        declared_min_isr: the `min.insync.replicas` that the cluster first started with. `undo` sets the
+            cluster-wide dynamic config back to it.
     """
 
     def __init__(
@@ -47,9 +51,10 @@ class StoredConfigs:
         """The broker, resource name and key of each value that `undo` has to take back."""
 
     def make_way(self, restarted: Sequence[Node], changes: Mapping[str, object]) -> dict[str, str]:
-        """Replace or delete the dynamic configs that would override changed settings on restarted brokers.
+        """Replace or delete the dynamic configs that would override `changes` on the restarted brokers.
 
-        Return the reason for each setting that is still overridden.
+        A broker can refuse such an update. Return the keys of `changes` that a dynamic config still
+        overrides, each with an explanation.
         """
         hidden: dict[str, str] = {}
         for node in restarted if changes else ():

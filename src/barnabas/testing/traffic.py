@@ -105,15 +105,18 @@ class Used:
 
 @dataclass(slots=True, kw_only=True)
 class _Reader:
-    """One connection's fetches of one partition. Many consumers can share a client id.
+    """One connection's fetches of one partition.
+
+    Fetches are tracked by connection because many consumers can share a client id.
 
     Attributes:
-        query: its last fetch, for `explain`.
-        continues: whether it started at the offset where an earlier connection with the same client id
-            stopped.
-        position: where it will fetch next unless it seeks.
-        received: the latest [start, end) ranges of offsets that it was sent.
-        problem: what it got instead of the last response, such as an error's name.
+        query: the offset and parameters of the last fetch. A failure report repeats that fetch as a dry run,
+            to explain why the consumer is at its offset.
+        continues: whether the first fetch was at the offset where an earlier connection with the same client
+            id stopped.
+        position: the offset that the consumer will fetch next, unless it seeks.
+        received: the latest [start, end) ranges of offsets that the broker sent.
+        problem: what was wrong with the last response: an error's name or "a corrupt batch".
     """
 
     client_id: str
@@ -163,7 +166,10 @@ class RecentTraffic:
 
     @property
     def fetches(self) -> dict[tuple[object, str, int], dict[str, Any]]:
-        """The recorded fetch state of the most recently active (connection, topic, partition) keys."""
+        """The progress of the most recently active consumers, by (connection, topic, partition).
+
+        Each value has the fields of a `_Reader`.
+        """
         return {key: asdict(self._readers[key]) for key in list(self._readers)[-_KEPT_MAX:]}
 
     def state(self, image: MetadataImage) -> dict[str, Any]:
@@ -178,7 +184,7 @@ class RecentTraffic:
         }
 
     def restore(self, state: Mapping[str, Any]) -> None:
-        """Continue from the `state` of the process before a restart."""
+        """After a broker restart, load what `state` returned in the broker's previous process."""
         self.errors, self.used.now = state["errors"], state["used"]
         self.leniencies = dict.fromkeys(state.get("leniencies", ()))
         for number, fields in enumerate(state["fetches"]):
@@ -201,7 +207,10 @@ class RecentTraffic:
         }
 
     def _check_topic(self, name: str, image: MetadataImage) -> None:
-        """If the topic was deleted or recreated, mark its readers as deleted and forget their positions."""
+        """If the topic was deleted or recreated, mark the fetches tracked for it as those of a deleted topic.
+
+        Also forget up to which offset each client id had received the topic's records.
+        """
         topic, known = image.topics.get(name), self._topic_ids.pop(name, None)
         if topic is not None:
             self._topic_ids[name] = topic.topic_id
@@ -223,7 +232,7 @@ class RecentTraffic:
         image: MetadataImage,
         connection: ClientConnection | None = None,
     ) -> None:
-        """Record each partition's fetch offset and parameters, for `explain`."""
+        """Record each partition's fetch offset and parameters, for the report on a failed test."""
         if len(self._readers) >= _TRACKED_MAX:
             self._forget_closed()
         for topic in request.topics:

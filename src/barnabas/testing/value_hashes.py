@@ -44,5 +44,8 @@ def value_hash(value: bytes | None) -> str:
 
 
 def field_hashes(text: str) -> dict[str, str]:
-    """Return the hash of each field, given the result of `value_hash`."""
+    """Parse a result of `value_hash` into the hash of each JSON field of the record's value.
+
+    For example, `1f0c9a2b77e4 total=5d41402a` gives `{"total": "5d41402a"}`.
+    """
     return {name: digest for name, _, digest in (field.partition("=") for field in text.split()[1:])}

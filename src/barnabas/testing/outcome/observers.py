@@ -33,9 +33,9 @@ class Observer:
     """A named function that reads what the service wrote to one database or sent to one HTTP server.
 
     Attributes:
-        function: returns the rows. For a proxy's requests, it returns None until the traffic is known to be
-            HTTP.
-        pending: the latest call of `function`. No new call starts while it is still running.
+        function: returns the database's rows, or the HTTP requests as rows. A proxy can carry any protocol,
+            so the function for its requests returns None until the traffic is known to be HTTP.
+        pending: the future for the latest call of `function`. No new call starts until it is done.
     """
 
     name: str
@@ -66,8 +66,9 @@ class Observers:
     They are called only during an exploration. Thread-safe.
 
     Attributes:
-        restore: if set, takes an observer's name and rows, and adds back the rows that the test deleted.
-        left_out: case-insensitive patterns for the tables that are not recorded.
+        restore: a hook for tests that empty their tables as cleanup. It takes the name of an `Observer` and
+            the rows just read, and returns them together with the rows that the test deleted.
+        left_out: case-insensitive glob patterns for the names of tables to omit from snapshots.
     """
 
     def __init__(self) -> None:
@@ -106,9 +107,11 @@ class Observers:
                     self.read("before", observer.name)
 
     def before_call(self, target: str) -> None:
-        """Take the initial table snapshot before the first call to `target` that follows a delivery.
+        """Take the initial table snapshot just before the service starts to work on its input.
 
-        If the service has no Kafka input, take it before the very first call.
+        This runs before each call from the service to `target`, a database or another server. The snapshot is
+        taken at the first such call after any consumer has received a record. If the service reads no topic,
+        it is taken at the very first call.
         """
         if not self._journal or (self._journal.has_input and not self._journal.has_delivery()):
             return
@@ -123,13 +126,16 @@ class Observers:
         done.set()
 
     def allow_early_readings(self, seconds: float) -> None:
-        """Set the total time for which table snapshots may block the service during the test's body."""
+        """Set the total time that the following calls of `read_early` may take. 0 disables them."""
         self._early_s = seconds
 
     def read_early(self, wait_for_service: Callable[[], object] = lambda: None) -> None:
-        """Snapshot the tables during the test's body, unless the time allowed for that is used up.
+        """Snapshot the tables while the test is still running, in case it empties them before it ends.
 
-        This blocks the caller.
+        This blocks the caller, so it does nothing once the time set by `allow_early_readings` is used up.
+
+        Args:
+            wait_for_service: called before the snapshot, to let the service finish its current work.
         """
         if self._early_s > 0:
             began_s = now_s()
@@ -139,12 +145,14 @@ class Observers:
             self._early_s -= now_s() - began_s
 
     def read(self, moment: Moment, name: str | None = None, *, wait_s: float = -1) -> None:
-        """Snapshot all observed stores, or only the one called `name`, and record the changes in the history.
+        """Snapshot the service's tables and HTTP requests, and write the changed rows to the history.
 
-        If several have the same name, the function that the test added last is used.
+        Of several observers with the same name, only one is read. A function passed to `observe` wins over a
+        built-in reader, and a later function wins over an earlier one.
 
         Args:
-            wait_s: skip this snapshot if one in progress takes longer than this to finish.
+            name: read only the observer with this name.
+            wait_s: how long to wait for another thread's snapshot before skipping this one; -1 for no limit.
         """
         ranked = sorted(self.all, key=lambda observer: observer.source == "function")
         chosen = {observer.name: observer for observer in ranked if name in (None, observer.name)}

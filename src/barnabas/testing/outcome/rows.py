@@ -123,7 +123,13 @@ def _entries(name: str, result: object) -> Iterator[tuple[str, object]]:
 
 
 def rows_of(name: str, result: object, now: datetime) -> Counter[tuple[str, str]]:
-    """Count the (table, JSON row) pairs in an `observe` function's result; ValueError if too large."""
+    """Convert what a function passed to `observe` returned into rows, and count each distinct row.
+
+    The keys are (table name, row as JSON text). Rows that come without a table name get `name`.
+
+    Raises:
+        ValueError: there are too many rows or bytes.
+    """
     rows, size_bytes = Counter[tuple[str, str]](), 0
     for count, (table, value) in enumerate(_entries(name, result), 1):
         row = json.dumps(columns_of(value, now))

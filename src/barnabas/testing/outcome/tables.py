@@ -1,4 +1,4 @@
-"""What the database readers share: the form of their result, their limits, and the columns that they omit."""
+"""Types, limits and table-reading code shared by the PostgreSQL, MySQL and SQLite readers."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -37,7 +37,11 @@ class UnreadableError(Exception):
 
 
 def _may_be_mark(value: object) -> bool:
-    """Whether a key's value may be an id that exploration gave a copied record, and not a generated one."""
+    """Whether a value in an auto-increment key column may have come from an input record instead.
+
+    Exploration can add copies of the test's input records, each with a unique nine-digit id. A service may
+    store that id as its key, so such a value is kept although generated keys are left out.
+    """
     return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
 
 
@@ -50,11 +54,13 @@ class Catalog:
     """The user tables of a database.
 
     Attributes:
-        sources: a table -> how a FROM clause names it.
-        generated: the keys that come from a counter. A rollback skips their values, so they are left out.
+        sources: each table's name -> the SQL that names the table in a FROM clause.
+        generated: the key columns that the database fills from a counter, such as AUTO_INCREMENT. `read`
+            omits their values, which differ between runs because a rollback skips some.
         references: each column of a foreign key, with the column that it refers to.
-        unreadable: the tables that the user may write but not fully read.
-        sequence_queries: they return the name, next value and block size of sequences that no column owns.
+        unreadable: the tables that the database user may write but not fully read.
+        sequence_queries: SQL queries for the name, next value and block size of each standalone sequence,
+            which is one that belongs to no column.
     """
 
     sources: dict[str, str] = field(default_factory=dict)

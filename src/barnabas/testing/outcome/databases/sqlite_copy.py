@@ -1,7 +1,9 @@
 """A program that copies a SQLite database as a crash would leave it, without taking a lock.
 
-A reader's lock would fail the commit of a service that has no busy timeout. This is a process of its own
-because closing a file drops all POSIX locks that the process has on it, including those of a service.
+Even a read lock would make the service's commit fail, if the service has set no busy timeout.
+
+The copy runs in a separate process because the service may be running inside the test's process. Closing a
+file there would drop all POSIX locks that the process has on the file, including the service's.
 """
 
 import sys
