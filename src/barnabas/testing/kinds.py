@@ -1,8 +1,12 @@
 """Defines every kind of fault. Each class holds a fault's arguments and description, and injects it.
 
-`Faults`, the test server, `barnabas faults` and the libraries for other languages are derived from these
-classes. An instance holds the state of one rule in one broker. `exploration/planning/placement.py` decides
-where an exploration places each fault.
+The methods of `Faults`, the test server, the `barnabas faults` command and the libraries for other languages
+are derived from these classes. Setting a fault installs a `FaultRule` in a broker, and an instance of the
+fault's class holds that rule's state. `exploration/planning/placement.py` decides which topics and requests
+an exploration aims each fault at.
+
+The *service under test* is the process that a test starts with `KafkaBroker.service`. A *call* is a request
+from the application to a database or another server, usually through `KafkaBroker.proxy`.
 """
 
 from __future__ import annotations
@@ -55,11 +59,12 @@ _UNKNOWN_SCHEMA: Final = b"\x00\x7f\xff\xff\xff"
 
 @dataclass(frozen=True, slots=True)
 class Argument:
-    """A parameter of a fault.
+    """A parameter of a fault, such as its topic or its duration.
 
     Attributes:
-        option: its help text, if it is an option on the command line.
-        bounds: the allowed range of a number.
+        option: the help text of the parameter's `--NAME` option in `barnabas faults`. Empty if the parameter
+            is positional there.
+        bounds: the lowest and highest allowed value, if the parameter is a number.
     """
 
     name: str
@@ -84,17 +89,23 @@ class FaultKind:
     Attributes:
         errors: the API keys that the fault matches, each with the error code that it returns. Empty if the
             caller chooses the API.
-        times: how many requests the fault hits, unless the caller passes `times`.
+        times: how many requests the fault hits, unless the caller passes `times`. None means no limit.
         responds: whether the client gets a response when the broker handles the request.
-        changes_input: whether the fault changes a topic's input. It then also applies to records that the
-            test writes with a helper method such as `produce`.
-        explored_as: the name under which exploration turns this fault on or off, if it has one.
+        changes_input: whether the fault adds records, offset gaps or partitions to a topic. Unlike other
+            faults, it then also applies to records that the test writes with a helper method such as
+            `produce`.
+        explored_as: the name by which a user includes this fault in an exploration, such as "crash". Several
+            faults can share a name. Empty if the user cannot select the fault.
         is_retried: whether clients retry after the fault, so that the application should never notice.
-        only_delays: whether nothing fails unless the application or the test times out.
-        signal: the signal that the service's process gets when the fault hits.
-        variant_of: other faults. A user who accepts a result of one of them also accepts it for this fault.
+        only_delays: whether the fault only slows things down. Nothing then fails unless the application or
+            the test times out.
+        signal: the signal that the service under test gets when the fault hits.
+        variant_of: the names of the faults of which this one is a variation. If a user has told exploration
+            to allow a result of one of those faults, the same result is allowed for this fault.
         is_once: whether exploration injects the fault into only one request, unless given `times=all`.
-        file: the file in which test brokers of 0.8.0 and earlier look for the fault. Empty for a new kind.
+        file: exploration passes a fault to a test broker in another process through a file. This is the file
+            name at which brokers of Barnabas 0.8.0 and earlier look for this fault. Empty if exploration in
+            those versions did not use the fault.
     """
 
     action: ClassVar[str]
@@ -179,7 +190,10 @@ class DiskFull(FaultKind):
 
 
 class _Retried(FaultKind):
-    """A fault that clients retry, which exploration places by API."""
+    """A fault after which clients retry by themselves, such as a dropped response.
+
+    Exploration aims such a fault at the requests of one Kafka API, such as Produce.
+    """
 
     arguments: ClassVar[tuple[Argument, ...]] = (_API,)
     explored_as, is_retried, is_once, file = REQUESTS, True, True, "fault-2"
@@ -238,8 +252,8 @@ _BUT_GROUP: Final = tuple(name for name in FILTERS if name != "group")
 
 
 class HoldOutput(FaultKind):
-    """Delay all produce requests for this long, counted from the first. A service that commits meanwhile has
-    committed too early.
+    """Delay all produce requests for the given time, which starts at the first request. A service that
+    commits its input offsets meanwhile has committed before its output was stored.
     """
 
     action = explored_as = "hold_output"
@@ -297,7 +311,10 @@ class TakePartitions(FaultKind):
 
 
 class _Withholds(FaultKind):
-    """A fault that lets a consumer fetch only some records until something has happened."""
+    """A fault that lets consumers fetch the first few records, and removes the rest from Fetch responses.
+
+    Each subclass decides when the rest is delivered, for example after a rebalance.
+    """
 
     @property
     def withholding(self) -> Withholding:
@@ -308,8 +325,10 @@ class _Withholds(FaultKind):
 
 
 class DeliverOne(_Withholds):
-    """Deliver one record, and withhold all others until the rule is removed. Exploration uses it to delay the
-    calls of a single record.
+    """Let consumers fetch one record, and withhold all others until the rule is removed or 30 seconds pass.
+
+    Exploration combines this with `hold_calls`, so that the delayed database calls all belong to one input
+    record.
     """
 
     action, arguments, filters = "deliver_one", (Argument("records", int, 1),), ()
@@ -348,8 +367,8 @@ class RebalanceMidBatch(_Withholds):
 
 
 class Redeliver(RebalanceMidBatch):
-    """Deliver some records of a topic, refuse their commit, and withhold the rest until the consumer rejoins
-    to read them again.
+    """Make a consumer read the first records of a topic twice. Deliver them, and refuse their offset commit.
+    Withhold the later records until the consumer has rejoined its group.
     """
 
     action, explored_as, file = "redeliver", TakePartitions.explored_as, "fault-4"
@@ -370,14 +389,18 @@ class Redeliver(RebalanceMidBatch):
             self.interrupt(broker, incoming)
 
     def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
-        """Interrupt the consumer at its first commit after the delivery, or at a heartbeat if that comes
-        first.
+        """Interrupt a consumer that has received the first records, by default by making it rejoin its group.
+
+        `incoming` is the consumer's offset commit, or a heartbeat if the consumer did not commit in time.
         """
         _replace_member(broker, incoming, self.rule)
 
 
 class Crash(Redeliver):
-    """Deliver some records, and kill the declared service at their commit."""
+    """Deliver the first records of a topic, and kill the service under test when it commits their offsets.
+
+    The commit is not stored. A service that does not commit in time is killed at a heartbeat.
+    """
 
     action = explored_as = "crash"
     signal, variant_of = "SIGKILL", ()
@@ -387,7 +410,10 @@ class Crash(Redeliver):
 
 
 class CrashAtOutput(FaultKind):
-    """Kill the declared service at a produce request, without storing it. By default this happens once."""
+    """Kill the service under test when it sends a produce request, and do not store the request's records.
+
+    By default this happens once.
+    """
 
     action, explored_as, signal, times = "crash_at_output", Crash.explored_as, "SIGKILL", 1
     filters: ClassVar[tuple[str, ...]] = _BUT_GROUP
@@ -401,7 +427,11 @@ class CrashAtOutput(FaultKind):
 
 
 class Deploy(Redeliver):
-    """Deliver some records, and ask the declared service to stop at their first output or commit."""
+    """Deliver the first records of a topic, and send SIGTERM to the service under test while it handles them.
+
+    The signal is sent at the service's next produce request or offset commit, or at a heartbeat if neither
+    comes in time.
+    """
 
     action = explored_as = "deploy"
     signal, variant_of = "SIGTERM", ()
@@ -421,8 +451,9 @@ class Deploy(Redeliver):
 
 
 class RefuseAlone(_Withholds):
-    """Deliver the first records of an input topic, refuse the output of the last of them once, and then
-    deliver the rest.
+    """Fail the output of one input record while no later input is available. Deliver the first records of the
+    input topic, and withhold the rest. Fail the produce request to the output topic that results from the
+    last delivered record, once, with INVALID_RECORD. Then deliver the rest.
     """
 
     action = explored_as = "refuse_alone"
@@ -453,7 +484,7 @@ class RefuseAlone(_Withholds):
 
 
 class LateResponse(Delay):
-    """Store the records of a produce request, but respond only after this long."""
+    """Store the records of a produce request, but respond only after the given time."""
 
     action = explored_as = "late_response"
     arguments, filters = (replace(_SECONDS, default=6),), _BUT_GROUP
@@ -462,11 +493,14 @@ class LateResponse(Delay):
 
 
 class OddInput(FaultKind):
-    """A fault that adds unusual input, which some topics never have in production.
+    """A fault that gives a topic something that its consumers may not expect, such as tombstones.
+
+    Some topics never have such input in production, so a failure under this fault is not always a bug.
 
     Attributes:
-        unusual: describes the unusual input, for reports.
-        inserted: describes what is inserted before a record.
+        unusual: the words with which a report says what the topic has, such as "gaps in its offsets".
+        inserted: the words with which a report names one insertion, such as "a gap". Empty if the fault
+            inserts nothing into the log.
     """
 
     arguments: ClassVar[tuple[Argument, ...]] = (_TOPIC,)
@@ -535,14 +569,20 @@ class AddPartitions(OddInput):
 
 
 class PoisonProgress(AddPoison):
-    """Put an undecodable value into a topic's first batch, to see only whether the service gets past it."""
+    """Put an undecodable value into the first batch that is written to a topic.
+
+    Unlike with `add_poison`, exploration checks only that the service goes on consuming past that value.
+    """
 
     action = explored_as = "poison_progress"
     times, variant_of, file = 1, (AddPoison.action,), ""
 
 
 class PartitionsProgress(AddPartitions):
-    """Give a topic more partitions, to see only whether the service reads them all."""
+    """Give a topic more partitions.
+
+    Unlike with `add_partitions`, exploration checks only that the service consumes from all partitions.
+    """
 
     action = explored_as = "partitions_progress"
     variant_of, file = (AddPartitions.action,), ""
@@ -552,7 +592,9 @@ class CallFault(FaultKind):
     """A fault in the service's calls to a database or another server, which `calls.Calls` injects.
 
     Attributes:
-        outcome: what becomes of a call that it hits.
+        outcome: what happens to a call that the fault hits. With "pass" it succeeds, perhaps after a delay.
+            With "fail" it never reaches the server. With "drop_response" the server handles it, but the
+            service gets no response.
     """
 
     filters: ClassVar[tuple[str, ...]] = ("target", "after", "times")
@@ -561,42 +603,51 @@ class CallFault(FaultKind):
 
 
 class FailCalls(CallFault):
-    """Fail all calls through a proxy for this long, counted from the first, as in an outage of its server."""
+    """Simulate an outage of the database or other server behind a proxy. All calls to it fail for the given
+    time, which starts at the first call.
+    """
 
     action, outcome = "fail_calls", "fail"
     arguments, filters = (replace(_SECONDS, default=6),), ("target", "after")
 
 
 class HoldCalls(CallFault):
-    """Delay all calls through a proxy for this long, counted from the first."""
+    """Delay all calls to the database or other server behind a proxy. The delay lasts for the given time,
+    which starts at the first call.
+    """
 
     action, only_delays = "hold_calls", True
     arguments, filters = (replace(_SECONDS, default=2),), ("target", "after")
 
 
 class DropCallResponse(CallFault):
-    """Forward a call through a proxy, then close its connection instead of returning the response. By default
-    this happens once.
+    """Let the database or other server behind a proxy handle a call, then close the connection instead of
+    returning the response. By default this happens once.
     """
 
     action, outcome, times = "drop_call_response", "drop_response", 1
 
 
 class FailCall(CallFault):
-    """Close the connection of a call through a proxy without forwarding it. By default this happens once."""
+    """Close the connection of a call before it reaches the database or other server behind a proxy. By
+    default this happens once.
+    """
 
     action, outcome, times = "fail_call", "fail", 1
 
 
 class CrashAtCall(CallFault):
-    """Kill the declared service when a server has handled its call."""
+    """Kill the service under test after a database or another server has handled one of its calls.
+
+    The service does not get the response.
+    """
 
     action, explored_as, signal = "crash_at_call", Crash.explored_as, "SIGKILL"
     outcome, times = "drop_response", 1
 
 
 class DeployAtCall(CallFault):
-    """Send SIGTERM to the declared service while one of its calls is delayed."""
+    """Delay a call to a database or another server, and meanwhile send SIGTERM to the service under test."""
 
     action, explored_as, signal, times = "deploy_at_call", Deploy.explored_as, "SIGTERM", 1
 
@@ -606,14 +657,20 @@ class DeployAtCall(CallFault):
 
 
 class RebalanceHeld(CallFault):
-    """Hold the calls through a proxy until a group has begun to rebalance, for at most this long."""
+    """Rebalance a consumer group while the service's calls to a database or another server are delayed.
+
+    The delay ends one second after the rebalance has begun, or after `seconds` if that is sooner.
+    """
 
     action, file = "rebalance_held", ""
     arguments, filters = (replace(_SECONDS, default=7),), ("target", "group")
 
 
 class Backlog(FaultKind):
-    """After the test's body, write copies of a topic's records. A script in `staging` does the writing."""
+    """After the test function has run, produce many copies of a topic's records for the service to consume.
+
+    `exploration/running/staging.py` produces the copies.
+    """
 
     action = explored_as = "backlog"
     arguments = (_TOPIC, Argument("records", int, 600, "How many.", (1, 100_000)))
@@ -621,28 +678,41 @@ class Backlog(FaultKind):
 
 
 class MarkedBacklog(Backlog):
-    """After the test's body, write copies of a record that each carry a unique mark."""
+    """After the test function has run, produce many copies of an input record, each with a unique id.
+
+    The ids show which copies are missing from the service's output, or repeated in it.
+    """
 
     action, variant_of, file = "marked_backlog", (Backlog.action,), ""
     arguments = (_TOPIC, Argument("records", int, 1300, "How many.", (1, 10_000)))
 
 
 class RestartWaiting(Backlog):
-    """After the test's body, stop the declared service, write marked copies, and start it again."""
+    """After the test function has run, restart the service under test with input waiting for it.
+
+    While the service is stopped, copies of an input record are produced, each with a unique id by which it
+    can be found in the output.
+    """
 
     action, explored_as, file = "restart_waiting", Deploy.explored_as, ""
     arguments = (_TOPIC, Argument("records", int, 5, "How many.", (1, 10_000)))
 
 
 class Traffic(Backlog):
-    """After the test's body, start a second instance of the service, and write marked copies steadily."""
+    """After the test function has run, start a second instance of the service under a steady flow of input.
+
+    The input consists of copies of a record, each with a unique id by which it can be found in the output.
+    """
 
     action = explored_as = "traffic"
     arguments, file = (_TOPIC, Argument("records", int, 150, "At least how many.", (1, 10_000))), ""
 
 
 class NoFault(FaultKind):
-    """Inject nothing, and judge the run as it is."""
+    """A placeholder that makes exploration rerun a test without injecting anything.
+
+    If a service commits too early even in the first run without faults, this second run confirms it.
+    """
 
     action, explored_as, filters = "none", HoldOutput.explored_as, ()
     only_delays, variant_of, file = True, ("hold_output", "refuse_output"), "fault-3"

@@ -43,11 +43,13 @@ never gets a response.
 
 
 class _Possible(NamedTuple):
-    """A case in which Apache Kafka would refuse or delay a request. It is noted if the request succeeds.
+    """A suspicion that Apache Kafka would refuse or delay a request that this broker has just received.
+
+    It goes into the failure report only if this broker's response then has no error.
 
     Attributes:
-        topic: only errors of this topic rule it out; by default, any error does.
-        applies: a further condition on the response.
+        topic: the topic concerned. If it is set, errors of other topics in the response are ignored.
+        applies: is called with the response, and must return True for the suspicion to be reported.
     """
 
     text: str
@@ -59,9 +61,11 @@ class Leniencies:
     """Detects the responses of one test broker that are more lenient than Apache Kafka's.
 
     Attributes:
-        test_defaults: the settings that still have a test broker's default. Strict broker mode would not
-            change the others.
-        waking: the connection whose next request is completing its parked fetch at this moment.
+        test_defaults: test brokers relax some of Kafka's defaults, such as `group.min.session.timeout.ms`.
+            These are the keys of such settings that the user has not set. A setting that the user chose is
+            not reported as lenient.
+        waking: unlike Kafka, this broker completes a waiting Fetch early when another request arrives on the
+            same connection. This is that connection while it happens, and None otherwise.
     """
 
     def __init__(self) -> None:

@@ -17,10 +17,10 @@ def pattern_of(name: str) -> str:
 
 
 def matches(pattern: str | None, name: str) -> bool:
-    """Return whether a name matches a filter. A filter of None matches every name.
+    """Return whether a topic's or group's name matches a fault's filter. None matches every name.
 
-    `*` matches only a random-looking part. If it matched any text, a fault for `orders-*` would also hit the
-    topic `orders-*-out`.
+    A `*` in the filter stands only for a random-looking part, such as a UUID. So `orders-*` matches
+    `orders-3fa9c1`, but neither `orders-eu` nor `orders-3fa9c1-out`.
     """
     if pattern is None or pattern == name:
         return True

@@ -39,7 +39,10 @@ def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
 
 
 def _wait_for_response(port: int) -> None:
-    """Wait for the web process, which starts after the broker. Some registry clients wait only 5 seconds."""
+    """Wait until the schema registry on `port` responds to an HTTP request.
+
+    Its process starts after the broker, and some registry clients would give up after only 5 seconds.
+    """
     from http.client import HTTPConnection  # noqa: PLC0415 - slow to import
 
     with closing(HTTPConnection(HOST, port, timeout=2 * TIMEOUT_S)) as connection:
@@ -63,13 +66,15 @@ def warn_of_ignored(ignored: Mapping[str, str], given: Collection[str]) -> list[
 
 
 class Node:
-    """A broker that keeps its port and data across restarts. Get one from `brokers` or `leader`.
+    """One test broker, which keeps its port and data across restarts.
+
+    Get one from `KafkaBroker.brokers` or `KafkaCluster.leader`.
 
     Attributes:
-        port: the client listener's.
-        data_dir: its first log directory, for `barnabas dump-log` and similar commands.
-        log_dirs: all its log directories.
-        faults: rules for this broker alone.
+        port: the port to which clients connect.
+        data_dir: the broker's first log directory, for `barnabas dump-log` and similar commands.
+        log_dirs: all the broker's log directories.
+        faults: injects faults into this broker only, and not into the rest of its cluster.
     """
 
     def __init__(
@@ -152,16 +157,20 @@ class Node:
         """Restart the broker, after a clean shutdown if still running.
 
         Args:
-            config: settings to change, until `recover` or `reset`. If the broker refuses them, it starts
-                with its previous ones, and this raises StartupError. They replace dynamic configs with the
-                same keys. `min.insync.replicas` has one value in a cluster, so it changes on all brokers.
+            config: broker settings to change, until `KafkaBroker.recover` or `KafkaBroker.reset` is called.
+                They replace dynamic configs with the same keys. `min.insync.replicas` has one value in a
+                cluster, so it changes on all brokers. If the new settings are invalid, the broker starts with
+                its previous settings, and this method raises StartupError.
         """
         changes = changed_settings(config)
         ignored = self._restart({**self._changes, **changes})
         self._warnings = warn_of_ignored(ignored | self._make_way(changes), changes)
 
     def _restart(self, changes: Mapping[str, object]) -> dict[str, str]:
-        """Restart with these changes to the original settings. Return why any settings are ignored."""
+        """Restart the broker with its original settings, overridden by `changes`.
+
+        Return the keys of the settings that have no effect, each with the reason.
+        """
         with self._lock:
             if self._process is not None:
                 self._shut_down()
@@ -295,7 +304,10 @@ class Node:
                 time.sleep(0.01)
 
     def _count_requests(self) -> dict[str, int]:
-        """Reset the request counts; return an API -> count dict that each `_sync_rules` updates."""
+        """Start counting the broker's requests from zero, and return a dict of the counts by API name.
+
+        Each later call of `_sync_rules` updates that dict in place.
+        """
         self._admin_command("faults", reset_counts=True)
         self._requests = {}
         return self._requests
@@ -303,7 +315,9 @@ class Node:
     def _record(self, history: Mapping[str, object] | None) -> None:
         """Make this broker record its clients' activity to a history file, also after restarts.
 
-        Pass the arguments of a `Recorder`, or None to stop recording.
+        Args:
+            history: the keyword arguments for the broker's `Recorder`, which writes the file. None stops the
+                recording.
         """
         with self._lock:
             self._history = history

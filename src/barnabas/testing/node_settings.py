@@ -85,7 +85,7 @@ def broker_settings(name: str, given: object, reserved: Collection[str]) -> dict
 
 
 def changed_settings(given: object) -> dict[str, Any]:
-    """Validate the `config` argument of `restart`."""
+    """Validate and return the settings given to `Node.restart`. Some, such as `listeners`, are refused."""
     config = broker_settings("config", given, RESERVED_PER_NODE)
     if refused := config.keys() & _ACCESS_KEYS:
         raise ValueError(f"config: {min(refused)} cannot be changed by a restart; give it at startup")
@@ -93,7 +93,11 @@ def changed_settings(given: object) -> dict[str, Any]:
 
 
 def of_service_listener(config: Mapping[str, object]) -> dict[str, object]:
-    """Return the settings of the listener for the service under test, copied from the client listener."""
+    """Return a copy of the client listener's `listener.name.*` settings, renamed for SERVICE_LISTENER.
+
+    The service under test connects through that second listener, which must be secured in the same way. The
+    result is empty if the broker has no such listener.
+    """
     listeners = str(config.get("listeners"))
     if SERVICE_LISTENER not in listeners:
         return {}

@@ -19,8 +19,10 @@ def _filled(builder: BatchBuilder, records: Sequence[Record], *, keeps_offsets: 
 
 
 def part_of(header: BatchHeader, records: Sequence[Record], *, is_stored: bool = False) -> bytes:
-    """Return a batch of consecutive records from another batch, keeping their producer
-    and sequence numbers.
+    """Build a batch from some consecutive records of the batch that `header` belongs to.
+
+    The records keep their producer id, epoch and sequence numbers. With `is_stored` they also keep their
+    offsets, as a Fetch response needs.
     """
     skipped = records[0].offset - header.base_offset
     has_append_time = header.timestamp_type is TimestampType.LOG_APPEND_TIME
