@@ -98,8 +98,8 @@ class Scope:
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request should get no fault, because the test sent it and not the service.
 
-        The user's topic and client filters override this. If the owners of the clients are only guessed, only
-        the test's writes of input are spared.
+        The user's topic and client filters override this. Sometimes exploration can only guess which clients
+        are the test's. It then spares only the requests with which the test writes the service's input.
         """
         roles = roles_of(base, self.roles)
         if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):

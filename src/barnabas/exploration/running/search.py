@@ -282,7 +282,7 @@ class _Search:
         return results
 
     def _judged(self, result: _Result) -> _Result:
-        """In a strict exploration, run a fault once more if its run could not be judged.
+        """With `--explore-strict`, repeat a run that showed neither a bug nor correct behaviour.
 
         A fault that hits every matching request is not retried, because it would end the same way.
         """

@@ -37,10 +37,10 @@ class UnreadableError(Exception):
 
 
 def _may_be_mark(value: object) -> bool:
-    """Whether a value in an auto-increment key column may have come from an input record instead.
+    """Whether a value in an auto-increment key column may be an input record's id, and not generated.
 
-    Exploration can add copies of the test's input records, each with a unique nine-digit id. A service may
-    store that id as its key, so such a value is kept although generated keys are left out.
+    Exploration can add copies of the test's input records, each marked with a unique nine-digit id. A service
+    may store that id as its key. Rows are compared without their generated keys, but with such an id.
     """
     return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
 
