@@ -7,7 +7,7 @@ import pytest
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.transfer import Transfer
 from barnabas.system.tcp_state import TcpState
-from tests.diagnosis.constructed import AT_END, READ_ALL, ago, evidence
+from tests.diagnosis.constructed import AT_END, READ_ALL, ago, evidence, member
 
 TCP = TcpState(
     unacknowledged_bytes=90_000,
@@ -63,3 +63,12 @@ def test_the_cause_of_a_late_response(readers, cause, text):
     diagnosis = diagnose(evidence(readers=readers))
     assert [finding.cause for finding in diagnosis.findings] == [cause]
     assert text in "\n".join(diagnosis.lines())
+
+
+def test_a_host_that_falls_silent_is_not_judged_by_an_earlier_connection_for_another_partition():
+    abandoned = replace(WAITING, is_open=False, last_ms=ago(40), transfer=replace(SLOW, began_ms=ago(40)))
+    made = evidence([member(partitions=(("t", 0), ("t", 1)))], readers=[abandoned])
+    silent = replace(WAITING, transfer=SILENT)
+    made.partitions["t", 1] = replace(made.partitions["t", 0], partition=1, readers=[silent])
+    (finding,) = diagnose(made).findings
+    assert "does not acknowledge" in finding.summary

@@ -121,6 +121,7 @@ def _late_response(
     case: Case, member: GroupMember | Change, partitions: Iterable[PartitionEvidence]
 ) -> tuple[PartitionEvidence, Reader, Transfer] | None:
     """Return the member's newest late response, unless a connection without one may be the member's."""
+    late = []
     for partition in partitions:
         readers = case.readers(partition, member)
         if any(reader.is_open and reader.transfer is None for reader in readers):
@@ -134,8 +135,9 @@ def _late_response(
             if transfer is None or transfer.state is TransferState.MOVING:
                 continue
             if case.since(transfer.began_ms + transfer.age_ms) <= limits.RETRY_GAP_MS:
-                return partition, reader, transfer
-    return None
+                late.append((partition, reader, transfer))
+                break
+    return max(late, key=lambda found: found[2].began_ms, default=None)
 
 
 def _has_work(case: Case, member: GroupMember | Change, partition: PartitionEvidence) -> bool:
