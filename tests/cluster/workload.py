@@ -126,7 +126,9 @@ class Workload:
         self._readers = [submit(self._consume, "default", NO_REBOOTSTRAP)]
         for protocol in PROTOCOLS * 2:
             config = IMPATIENT | {"group.protocol": protocol, "auto.commit.interval.ms": 500}
-            config["debug"] = "consumer,broker"  # their frequent requests would flood a fuller log
+            # librdkafka delivers log lines before records, so a flood of them stalls the consumer. With
+            # `broker`, each connection that a re-bootstrap retires logs until its records are consumed.
+            config["debug"] = "consumer"
             self._readers.append(submit(self._consume, protocol, config))
         return self
 
