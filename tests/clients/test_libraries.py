@@ -216,7 +216,7 @@ def test_mutual_tls_serves_only_a_client_with_the_certificate(
     clone, request, language, program, folder, command, passed
 ):
     example = request.getfixturevalue(language)
-    copied = Path(shutil.copy(PROGRAMS / program, example / folder))
+    copied = Path(shutil.copy(PROGRAMS.with_name("projects") / "mutual_tls" / program, example / folder))
     try:
         assert passed in clone.shell(command, example)
     finally:  # other tests count the example's tests
