@@ -25,12 +25,13 @@ _KEY: Final = attrgetter("key")
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
     """Return how a run's output differs from that of a run without a fault.
 
-    The list is empty if the service may not have finished, unless the fault wrote a backlog of extra input.
+    The list is empty if the service may not have finished its work. That exception does not apply to a fault
+    that writes a backlog of extra input records, whose output is checked separately.
 
     Args:
-        set_aside: if all missing output is explained by dead letters, a note such as "what is missing went to
-            orders-dlq", and otherwise "". With a note, missing output is not reported, and the note is
-            appended to each remaining difference.
+        set_aside: a note such as "what is missing went to orders-dlq" if dead letters explain all missing
+            output, and otherwise "". With a note, missing output is not reported, and the note is appended to
+            each remaining difference.
     """
     if run.service.backlog:
         return _first_of_each(copies.differences(run))
@@ -105,8 +106,11 @@ def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
 
 
 def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record]]) -> list[_Identity]:
-    """Return functions that identify a record by the JSON fields that are equal in all fault-free runs. A
-    record that has no such field is identified by its whole value.
+    """Return functions that identify a record for comparison, ignoring JSON fields that vary between runs.
+
+    A field varies, as a timestamp does, if it differs between the fault-free runs `usual` and `repeats`. The
+    first function includes the record's key, and the second does not. A record with no stable field is
+    identified by its whole value. The list is empty if no field varies.
     """
     first, *others = ([field_hashes(record.value) for record in records] for records in (usual, *repeats))
     varying = {

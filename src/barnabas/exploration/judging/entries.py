@@ -14,7 +14,10 @@ from barnabas.testing.kinds import AddAborted, OddInput, Restart
 
 
 class Nature(Enum):
-    """The ways in which an application can notice a fault."""
+    """How a fault appears to the application.
+
+    It is hidden by the client's retries, or it shows as a delay, as an error, or as unusual input.
+    """
 
     RETRIED = auto()
     DELAY = auto()
@@ -24,14 +27,13 @@ class Nature(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disturbance:
-    """The facts about a run's injected fault that the checks for loss, duplicates and so on may use.
-
-    Some faults give the service unusual input, such as a tombstone or a value that cannot be decoded.
+    """A summary of a run's injected fault, for the checks that look for loss, duplicates and so on.
 
     Attributes:
-        label: the fault's name, such as "poison". It is reported as the cause if the service mishandles the
-            unusual input.
-        unusual: that input in words for a report, such as "a tombstone". Empty for other faults.
+        label: the fault's name, such as "poison". If the service mishandles the input that the fault added,
+            the bug is reported under this name.
+        unusual: for a fault that gives the service unusual input, the words for that input in a report, such
+            as "a tombstone". Empty for other faults.
     """
 
     nature: Nature
@@ -73,8 +75,8 @@ class TopicEntry:
         updates: the topic's records, including those that `records` omits because of `is_table`.
         stored: all stored batches, including aborted ones and the retries of idempotent producers.
         is_itemised: the run recorded each of the topic's records with its offset, and not just their number.
-        is_joined_first: a group was assigned the topic while it was empty, so the run cannot show whether
-            that group uses auto.offset.reset=latest.
+        is_joined_first: a group was assigned the topic while it was empty. Such a group gets every record
+            even with auto.offset.reset=latest, so the run cannot reveal that setting.
     """
 
     def __init__(self, history: History, name: str, *, is_table: bool = False) -> None:

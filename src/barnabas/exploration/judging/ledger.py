@@ -23,22 +23,29 @@ from barnabas.exploration.planning.fault import PROGRESS_KINDS, Fault
 from barnabas.testing.events import Event, Kind
 
 _JOIN_MS: Final = 2_000
-"""A client that leaves within this time of its JoinGroup gave up by itself, and was not waiting for the
-broker.
+"""How long a JoinGroup must go without a response before the client counts as blocked by the broker.
+
+A client that leaves its group sooner is assumed to have left for its own reasons.
 """
 
 _SESSION_MS_MIN: Final = 6_000
-"""A group join that takes this long waited for a session timeout, and not just for a heartbeat."""
+"""A group join that takes longer than this is assumed to have waited for a member's session timeout.
+
+A shorter one may only have waited for another member's next heartbeat.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Account:
-    """What the service wrote in one run to one *sink*: an output topic, or a server such as a database.
+    """What the service wrote in one run to one destination (`sink`): an output topic or a server.
+
+    A server is a database or an HTTP server.
 
     Attributes:
         groups: the consumer groups whose input causes these writes.
         has_commits: all those groups commit offsets, so commits can be compared with the writes.
-        rows: one for each input record. Without commits, one for each record that the producer tried to send.
+        rows: one `Row` for each input record. If `has_commits` is False, one for each record that the
+            producer tried to send instead.
         effects: the stored batches, or the calls to which the server responded.
         failures: the refused batches, or the failed calls.
         holds: the batches or calls that a fault delayed.
@@ -75,10 +82,10 @@ class Ledger:
         base: the ledger of the baseline, which is a run without a fault. None if this is the baseline.
 
     Attributes:
-        hit: the first request or call that the fault affected.
+        hit: the event for the first request, database call or HTTP call that the fault affected.
         topic, group: functions that summarise what happened to a topic or group, given its name.
         history, fault: the run's raw events and its injected fault, for planning faults and writing reports.
-            The checks in the `properties` package must read neither.
+            The checks in the `properties` package must not read these two attributes.
     """
 
     def __init__(
@@ -122,13 +129,17 @@ class Ledger:
 
     @cached_property
     def outputs(self) -> list[Account]:
-        """What the service wrote to each output topic, in the same order in every run of a test."""
+        """What the service wrote to each output topic, with one `Account` per topic.
+
+        The topics are in the same order in every run of a test, so that two runs' lists can be paired.
+        """
         return [self._topic_account(topic) for topic in self.roles.outputs]
 
     @cached_property
     def accounts(self) -> list[Account]:
-        """What the service wrote to each output topic, followed by its calls to each server. The calls are
-        used to choose where to inject faults.
+        """The service's writes: one `Account` for each output topic, and then one for each server it called.
+
+        A server is a database or an HTTP server. Its calls are used to choose where to inject faults.
         """
         return [*self.outputs, *map(self._call_account, self.roles.targets)]
 
@@ -160,8 +171,10 @@ class Ledger:
         )
 
     def _can_link(self, output: str) -> bool:
-        """Whether records of an output topic can be matched to input records by key. Every key in that topic,
-        and in the intermediate topics that feed it, must be the key of an input record.
+        """Whether the records of the topic `output` can be matched by key to the input that caused them.
+
+        For that, every key in the topic, and in the intermediate topics that feed it, must be the key of an
+        input record.
         """
         base, sources = self.base.history, self.roles.topics_of(self.roles.outputs[output])
         keys = set[str]()
@@ -200,7 +213,11 @@ class Ledger:
         return any(received[topic] < expected[topic] for topic in self.roles.topics_of(groups))
 
     def is_finished(self, groups: Collection[str], before: Event | None = None) -> bool:
-        """Whether the groups received as much input as without a fault, and committed all of it."""
+        """Whether consumer groups have finished their input.
+
+        They must have received as many records as in the run without a fault, and committed all of them. If
+        `before` is given, the commits must precede that event.
+        """
         rows = [row for group in groups for row in self.rows.get(group, ()) if row.deliveries]
         end = before.number if before else len(self.history.events)
         return (
@@ -210,7 +227,11 @@ class Ledger:
         )
 
     def has_fixed_ratio(self, account: Account) -> bool:
-        """Whether each input record seems to give the same number of output records, unlike an aggregate."""
+        """Whether each input record seems to cause the same number of records in an output topic.
+
+        That is assumed if, without a fault, the output count is a multiple of the input count. It does not
+        normally hold for a service that aggregates.
+        """
         inputs = self.base.input_count(account.groups)
         is_stream = not (account.is_calls or self.roles.is_table(account.sink))
         return is_stream and inputs > 0 and self.base.topic(account.sink).count % inputs == 0
@@ -251,21 +272,31 @@ class Ledger:
 
     @cached_property
     def has_all_effects(self) -> bool:
-        """Whether the service writes records, rows or requests that can be seen, and none is missing."""
+        """Whether the service has output that Barnabas can observe, and none of that output is missing.
+
+        Output is Kafka records, table rows or HTTP requests.
+        """
         if self.missing or self.outcome.doubt or any(found.lacking for found in self.outcome.differences):
             return False
         return bool(self.outputs or self.outcome.written)
 
     @cached_property
     def has_difference(self) -> bool:
-        """Whether the service read less than without a fault, or left other records, rows or requests."""
+        """Whether this run's result differs from that of the run without a fault.
+
+        It does if the service received fewer input records, if a topic has more or fewer records, or if table
+        rows or HTTP requests differ.
+        """
         return bool(
             self.surplus or self.missing or self.outcome.differences or self.is_unread(self.roles.groups)
         )
 
     @cached_property
     def redelivery(self) -> Event | None:
-        """The first redelivery of input after the fault, unless a fault-free run redelivers as much."""
+        """The first fetch response after the fault that delivered input records for a second time.
+
+        None if there is none, or if the run without a fault has at least as many redelivered records.
+        """
         inputs = {*self.roles.inputs, *self.roles.unsure}
         own = [sent for sent in self.base.history.redeliveries if sent.topic in inputs]
         again = [sent for sent in self.history.redeliveries if sent.topic in inputs]
@@ -277,12 +308,13 @@ class Ledger:
     def is_replay(self, keys: Collection[str] = (), topic: str = "") -> bool:
         """Whether duplicate output came from reprocessing finished input, not from retrying unfinished work.
 
-        Input is finished if its offset was committed before the fault or the service's exit. The result is
-        also True whenever the fault adds or changes input, unless a commit was refused after the fault.
+        Input is finished if its offset was committed before the fault hit or the service exited. For a fault
+        that adds or changes input records, the result is True whenever no offset commit was refused after the
+        fault.
 
         Args:
-            keys: the keys of the duplicates. If all are input keys, only the input with those keys is
-                considered.
+            keys: the record keys of the duplicates. If each is also the key of an input record, only the
+                input records with those keys are considered.
             topic: the output topic that has the duplicates, or "" if they are table rows or HTTP requests.
         """
         if (self.service.backlog or self.fault.spec.changes_input) and not self.after_hit("commit refused"):
@@ -310,7 +342,10 @@ class Ledger:
         return [event for event in self.history.of(*kinds) if not self.hit or event.number > self.hit.number]
 
     def effective_at(self, commit: Event) -> int:
-        """Return the number of the event with which a commit took effect."""
+        """Return the position in the run's history at which an offset commit took effect.
+
+        That is the commit's own event number or, for a transactional commit, that of the transaction's end.
+        """
         return self.history.end.effective_at.get(commit.number, commit.number)
 
     def last_commit(self, groups: Collection[str]) -> Event | None:
@@ -319,15 +354,16 @@ class Ledger:
         return next((commit for commit in commits if commit.group in groups and commit.topic in topics), None)
 
     def departure(self, group: str) -> Event | None:
-        """Return the event with which a group left after the fault, if it never joined again."""
+        """Return the event at which a member left a group after the fault, if no member joined afterwards."""
         last = self.history.last_move(group)
         return last if last and last.kind == "left" and self.hit and last.number > self.hit.number else None
 
     @cached_property
     def waiting_group(self) -> str | None:
-        """A group whose last JoinGroup got no response before the test gave up.
+        """A consumer group whose rebalance was still blocked when the test ended, or until shortly before.
 
-        If a client comes back with a new member id, the broker waits for the old one's session timeout.
+        This happens when a client comes back with a new member id. The broker then delays its JoinGroup until
+        the old member's session times out, which can take longer than the test waits.
         """
         joins = {event.group: event for event in self.after_hit("request") if event.api == "JoinGroup"}
         end_ms = (self.service.test_end or self.history.events[-1]).time_ms if joins else 0
@@ -347,7 +383,7 @@ class Ledger:
 
     @cached_property
     def test_gave_up(self) -> bool:
-        """Whether the test failed and ended while the service was still working, and so ended too soon."""
+        """Whether the test failed and ended while the service was still working, as after a short timeout."""
         end, finish = self.service.test_end, self.last_commit(self.roles.groups)
         if not (end and self.has_failed):
             return False
@@ -386,15 +422,19 @@ class Ledger:
         return f"key {record.key} ({where})" if record.key else where
 
     def effect_text(self, account: Account, row: Row | None) -> str:
-        """Name an input record's output for a report, as in "the record of invoices for key 7 (...)"."""
+        """Return the words with which a report refers to the output of the input record `row`.
+
+        An example is "the record of invoices for key 7 (...)". Without `row`, it is "a record of invoices".
+        """
         what = f"call to {account.sink}" if account.is_calls else f"record of {self.name(account.sink)}"
         return f"the {what} for {self.record_text(row.record)}" if row else f"a {what}"
 
 
 def _sent_rows(attempts: Sequence[Record]) -> list[Row]:
-    """Return a row for each record that a producer tried to send.
+    """Return one `Row` for each record that a producer tried to send, given its stored and refused attempts.
 
-    An equal record after a refusal counts as a retry of the same row.
+    After the broker refuses a record, the next attempt with the same key and value counts as its retry, and
+    goes into the same `Row`.
     """
     rows: list[Row] = []
     pending: dict[tuple[str, str], Row] = {}

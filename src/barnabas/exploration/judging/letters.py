@@ -21,10 +21,11 @@ def _spare_tables(run: Ledger) -> list[tuple[str, str]]:
 
 
 def dead_letters(run: Ledger) -> dict[str, list[str]]:
-    """Return each topic and table that holds the key or value of failed input records, with those records'
-    keys.
+    """Find the service's dead letters: map each dead letter topic or error table to the record keys in it.
 
-    A topic that the service consumed again is a retry topic, and is not included.
+    A record or row is a dead letter if it has the key or value of an input record or of a refused record, and
+    the run without a fault lacks it. A topic that the service itself consumes is a retry topic, and is left
+    out. The result is empty if no send or call of the service failed.
     """
     if not run.service.failures:
         return {}
@@ -49,9 +50,10 @@ def dead_letters(run: Ledger) -> dict[str, list[str]]:
 def detours(run: Ledger) -> set[str]:
     """Return the topics and tables to which the service may have diverted input that it failed to process.
 
-    These are the topics with more records than in the run without a fault, and the tables that have new rows
-    although the service normally does not write to them. A normally unused topic or table is left out if it
-    was searched for input records and holds none. A table is returned as "table NAME".
+    Examples are a retry topic and an error table. A topic counts if it has more records than in the run
+    without a fault. A table counts if it has new rows although the service normally does not write to it, and
+    is returned as "table NAME". A normally unused topic or table is left out if a search found that nothing
+    in it refers to an input record.
     """
     unrelated = [quote for quote in run.outcome.quotes if not quote.count]
     topics = run.surplus.keys() - {

@@ -94,16 +94,18 @@ def _link_key(rows: Sequence[Row], due: int, attempts: Sequence[Record], expecte
 
 
 def _slots_in_order(attempts: Sequence[Record], lacking: int, *, are_distinct: bool) -> list[int]:
-    """Number the attempts to send output, so that all attempts for the same record get the same number.
+    """Work out which attempts to send are retries of the same output record, using only their order.
 
-    This is for values that cannot be looked up in the run without a fault, such as values with a timestamp. A
-    retry may then have a new value too, so a refused record is normally taken to be retried by the next
-    attempt: refused, stored, stored gives [0, 0, 1].
+    Return a number for each attempt. Attempts to send the same record get the same number.
+
+    This is for values that differ in every run, such as values with a timestamp. A retry may then have a new
+    value too, so the attempt after a refused one is normally taken to be its retry. For example, the attempts
+    refused, stored, stored give [0, 0, 1].
 
     Args:
         attempts: the stored and the refused records of one key, in the order of time.
-        lacking: how many expected records were never stored. Up to this many refused records are taken as
-            never retried, so with 1 the example gives [0, 1, 2].
+        lacking: how many expected records were never stored. Up to this many refused records are assumed not
+            to have been retried, so with 1 the example gives [0, 1, 2].
         are_distinct: each output record normally has its own value, so an equal value means a retry.
     """
     last_stored = {record.value: record.event.number for record in attempts if record.event.kind == "stored"}

@@ -20,16 +20,18 @@ from barnabas.testing.outcome.rows import Scalar
 Row = dict[str, Scalar]
 
 _PAIRED_MAX: Final = 200
-"""The most wrong rows that are paired with expected rows, which takes quadratic time. Further rows are
-reported as missing and extra.
+"""The most unexpected rows of a table that are matched to the expected rows that they resemble.
+
+A matched row is reported as changed. Matching takes quadratic time, so further rows are just reported as
+missing or extra.
 """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Norm:
-    """The expected content of one table, learned from the baselines, which are runs without a fault.
+    """The expected content of one database table, learned from the runs without a fault (the baselines).
 
-    Its fields are JSON values, because other processes read it.
+    All fields are JSON values, because the object is passed to other processes.
 
     Attributes:
         columns: the columns whose values are the same in all baselines. Only these are compared.
@@ -96,7 +98,10 @@ class Norm:
 
 
 class Change(NamedTuple):
-    """A table row with unexpected values. `earlier` is that row before the run, if it existed then."""
+    """A table row whose `actual` values differ from the `expected` ones.
+
+    `earlier` is the same row before the run, or None if it did not exist then.
+    """
 
     expected: Row
     actual: Row

@@ -17,10 +17,10 @@ NO_OUTCOME: Final = "the service calls a server whose data Barnabas cannot read"
 
 
 class LateWrite(NamedTuple):
-    """Table rows that the service wrote only after its delayed database calls were released.
+    """Table rows that the service wrote only after a fault stopped delaying its database calls.
 
-    A fault delays the calls, and the tables are read both before and after the release. No input is delivered
-    between the two snapshots, so the new rows must come from input that the service already had.
+    The tables are snapshotted once during the delay and again after it. The service receives no records
+    between the two snapshots, so the new rows must come from input that it already had.
 
     Attributes:
         held: the event that starts the first snapshot, while the calls are still delayed.
@@ -39,14 +39,15 @@ class OutcomeEntry:
     """A run's tables and HTTP requests, compared with those of the runs without a fault.
 
     Some faults write extra input: copies of the test's input records, each with a unique id. Exploration then
-    searches the service's output for those ids.
+    searches the service's output for those ids. `traces` and `probes` hold the results.
 
     Attributes:
         written: the expected content of each table that the service changes in a run without a fault.
         final: the event that starts the last snapshot of the tables, which is the one compared.
         traces: an event for each topic or table in which such ids were found at the end of the run. It lists
             the input offsets of the copies with those ids.
-        probes: like `traces`, but from a search just before the fault, when only a few copies had been sent.
+        probes: like `traces`, but from an earlier search, just before the fault, when only a few trial copies
+            had been sent.
         quotes: an event for each topic or table that may hold dead letters after a failed send or call. It
             lists the input records that were found there.
     """
@@ -105,7 +106,10 @@ class OutcomeEntry:
 
     @property
     def without_calls(self) -> list[str]:
-        """The names of the stores that the service writes where no fault can reach, such as a SQLite file."""
+        """The names of the data stores that the service writes to without Barnabas seeing its calls.
+
+        An example is a SQLite file. Its rows can be compared, but no fault can be injected into the writes.
+        """
         sources = self._base.readings.sources
         written = dict.fromkeys(norm.observer for norm in self.written)
         others = [name for name in written if name not in self._roles.targets]
@@ -114,10 +118,11 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged(self) -> list[str]:
-        """The names of the observed databases and servers in which a lost write would not show.
+        """The names of the observed databases and HTTP servers in which a lost write would go unnoticed.
 
-        The runs without a fault made no change there, or none that was the same each time. Left out are HTTP
-        servers that only get lookups, and anything that the user declared to be input for the service.
+        These are the ones that the runs without a fault did not change, or changed differently each time. An
+        HTTP server that only gets lookups is left out. So is anything that the user declared to be the
+        service's input.
         """
         sources, changed = self._base.readings.sources, {norm.observer for norm in self.written}
         has_rows = {norm.observer for norm in self._base.norms}
@@ -130,9 +135,9 @@ class OutcomeEntry:
 
     @cached_property
     def unchanged_in_use(self) -> list[str]:
-        """The names of the databases and servers that the service should write, but that show no change.
+        """The names of the databases and servers that the service seems to use, but that show no writes.
 
-        These are the names in `unchanged` that the service calls, or for which the test supplied its own
+        They are the part of `unchanged` that the service calls, or for which the test supplied its own
         function to read the data.
         """
         sources = self._base.readings.sources
@@ -145,7 +150,7 @@ class OutcomeEntry:
         ]
 
     def has_rows(self, subject: str) -> bool:
-        """Whether a name is that of an observed store of rows, and not of a topic or an HTTP server."""
+        """Whether `subject` names an observed database or other store of rows, not a topic or HTTP server."""
         return self._run.readings.sources.get(subject) in ("tables", "function")
 
     @cached_property

@@ -85,7 +85,7 @@ class Roles:
 
     @property
     def seeds(self) -> set[str]:
-        """The input topics whose producer is certainly the test, and not the service under test."""
+        """The input topics that are known to be written by the test, and not by the service under test."""
         return set(self.inputs).difference(self.unsure)
 
     def topics_of(self, groups: Collection[str]) -> list[str]:
@@ -170,7 +170,10 @@ class _Known:
 
 
 def _is_only_appended_to(history: History, topic: str) -> bool:
-    """Whether the service writes to a topic, but never commits offsets for it or reads back what it wrote."""
+    """Whether the service writes to a topic without consuming it as input.
+
+    That is, it commits no offsets for the topic, and never fetches the records that it wrote there.
+    """
     groups = {member.group for member in history.on_topic(topic, "assigned") if member.is_service}
     if any(commit.group in groups for commit in history.on_topic(topic, "committed")):
         return False
@@ -237,10 +240,10 @@ class _Flow:
         return groups
 
     def _pending(self, group: str, first: Event, progress: Progress) -> tuple[set[int], set[tuple[str, str]]]:
-        """Describe the topics in which a group has received records that it has not committed.
+        """Return the consumers and records of the topics in which a group still has uncommitted input.
 
-        Return the connections of the group's members that were assigned those topics, and the (key, value
-        hash) of every record written to those topics before the event `first`.
+        The consumers are the connection ids of the group's members that were assigned those topics. The
+        records are the (key, value hash) of everything written to those topics before the event `first`.
         """
         topics = {topic for reader, topic, _ in progress.open if reader == group}
         members, records = set[int](), set[tuple[str, str]]()
@@ -255,7 +258,13 @@ class _Flow:
         return [event for event in self._history.on_topic(topic, "assigned") if event.group == group]
 
     def _is_retry_topic(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether a group that subscribes to a topic writes one of its own uncommitted records to it."""
+        """Whether a topic is a group's retry topic, where it writes failed input to read it again.
+
+        `first` is the topic's first batch. The group must already be assigned the topic at that point, and
+        have uncommitted input. Then either the batch contains one of the group's input records, or the topic
+        and the input have the same consumer and the batch comes from the producer of the service's other
+        output.
+        """
         lookups = self._lookups(group, first.topic)
         members, records = self._pending(group, first, progress)
         if not (members and lookups) or lookups[0].number > first.number:
@@ -268,11 +277,12 @@ class _Flow:
         return not records.isdisjoint(first.records) or (is_same_member and is_services_producer)
 
     def _is_read_back(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether it is the test that reads a topic, although it uses the service's group id.
+        """Whether a consumer of an output topic belongs to the test, although it uses the service's group id.
 
-        `first` is the topic's first batch. Two of these three signs must hold: the group was assigned the
-        topic only after that batch; the batch shares a key with the group's input; and the members that read
-        the topic are not those that read the input. A consumer without a group always counts as the test.
+        `first` is the topic's first batch. At least two of these three signs must hold: the group was
+        assigned the topic only after that batch; the batch shares a key with the group's input; and the
+        members that read the topic are not those that read the input. A consumer without a group always
+        counts as the test's.
         """
         if group == NO_GROUP:
             return True
@@ -286,9 +296,10 @@ class _Flow:
         return sum([subscribes_later, has_key_of_input, is_other_member]) >= 2
 
     def _is_next_input(self, first: Event) -> bool:
-        """Whether the topic of the batch `first` is more input from the test, not the service's output.
+        """Whether a topic is another input that the test writes, and not an output of the service.
 
-        This is in doubt when a topic gets its first record while the consumers have no uncommitted input.
+        `first` is the topic's first batch. The question arises if that batch was written while no consumer
+        had uncommitted input, so that no input record seems to have caused it.
         """
         readers = self._history.groups_by_topic.get(first.topic, set())
         readers = {group for group in readers if self._known.groups.get(group) != TEST}
@@ -301,11 +312,12 @@ class _Flow:
         return is_from_seeder or not writers.isdisjoint(readers)
 
     def _drop_checking_consumers(self) -> None:
-        """Remove from `causes` the groups that seem to be the test's, reading output only to check it.
+        """Remove from `causes` the consumer groups that seem to belong to the test and only check the output.
 
-        A topic is first attributed to every group that was reading when it got its first record. Keep the
-        groups that are known to be the service's or, if none is known, those that commit offsets or read
-        input. A topic that would be left without a group keeps all of its groups.
+        `causes` starts by attributing each topic to every group that was reading when the topic got its first
+        record. This keeps the groups that are known to be the service's. If none is known, it keeps those
+        that commit offsets or read an input topic. A topic that would be left without a group keeps all its
+        groups.
         """
         active = {group for group, role in self._known.groups.items() if role == SERVICE}
         if not active:
@@ -331,11 +343,12 @@ def _commits_while_running(history: History, topic: str) -> bool:
 
 
 def _is_written_by_caller(history: History, topic: str) -> bool:
-    """Whether the service produces a topic rather than consumes it, judged by its database or HTTP calls.
+    """Guess from the timing of its database or HTTP calls whether the service is a topic's producer.
 
-    A service that polls a database calls it shortly before each write to the topic, and makes no call after
-    the topic's last delivery. A consumer that writes to a database can show the same timing. So if tables are
-    observed, rows must also have appeared in them before the first call that followed a delivery.
+    A service that polls a database and publishes the rows makes a call shortly before each write to the
+    topic, and none after the topic's last record is delivered. A consumer that writes to a database can show
+    the same timing. So if tables are observed, there is one more condition: rows must have appeared in them
+    before the first call that followed a delivery.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:
@@ -367,10 +380,11 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
 
 
 def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozenset[str]]) -> dict[str, str]:
-    """Return the groups that were taken for the test's but may really be a service, each with its topic.
+    """Return the consumer groups that were assumed to belong to the test, but may really be a service.
 
-    If database or HTTP calls were recorded, a group is in doubt when a call follows its last delivery. If
-    none were recorded, it is in doubt when it commits offsets.
+    Each is mapped to the topic that it reads. If database or HTTP calls were recorded, a group is in doubt
+    when such a call follows the last delivery from its topic. If none were recorded, it is in doubt when it
+    commits offsets.
     """
     guessed: dict[str, str] = {}
     work = [call for call in history.of("called") if call.sequence]

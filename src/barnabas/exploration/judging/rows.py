@@ -67,9 +67,10 @@ class _Partition:
         return max(covering, key=lambda commit: commit.number, default=None)
 
     def counted_rows(self, groups: Collection[str]) -> Iterator[Row]:
-        """Yield rows for a partition whose individual records are unknown.
+        """Yield the `Row`s of a partition for which the run recorded offsets, but no individual records.
 
-        Each `Row` covers a range of offsets that no fetch response and no commit by `groups` divided.
+        Each `Row` stands for a range of offsets that were always fetched together, and that `groups`
+        committed together.
         """
         bounds = {offset for sent in self.deliveries for offset in (sent.offset, sent.end)}
         bounds.update(commit.offset for group in groups for commit in self.commits[group])

@@ -39,7 +39,10 @@ Causes = Collection[tuple[str, str]]
 
 EARLY: Final = ("early_commit", "commit_ahead")
 OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
-"""The labels that a premature offset commit can be reported under. Timing decides which a run shows."""
+"""The bug labels under which an offset commit that comes too early can be reported.
+
+Timing decides whether a run shows only the early commit, or also a lost record.
+"""
 
 _EXPLANATIONS: Final = (
     "expired_producer",
@@ -51,7 +54,7 @@ _EXPLANATIONS: Final = (
     "redelivery",
     "failure",
 )
-"""The labels of the bugs that can explain a failed test, the most specific first."""
+"""The labels of the bugs that can be given as the reason why a test failed, the most specific first."""
 
 
 class Clearance(NamedTuple):
@@ -119,7 +122,10 @@ def check_all(run: Ledger) -> dict[str, Result]:
 
 
 def _excuse(run: Ledger) -> str:
-    """Return the reason why the test's failure is no evidence against the service, if there is one."""
+    """Return why a test's failure does not show a bug in the service, or "" if it may.
+
+    For example, the test may have timed out because of a delay that the fault caused.
+    """
     spec = run.fault.spec
     if spec.is_retried and run.waiting_group and not run.surplus:
         return f"group {run.name(run.waiting_group)} waited for a lost member's session timeout"
@@ -193,7 +199,11 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
 
 
 def _resumes_at_own_offset(run: Ledger) -> bool:
-    """Whether the service rejoined and skipped an uncommitted record because it stores its own offsets."""
+    """Whether the service seems to keep its consumer position outside Kafka's committed offsets.
+
+    The sign is that it rejoined its group after the fault, and did not go back to a record that it had
+    received but not committed.
+    """
     joins = [join.number for join in run.after_hit("joined") if join.group in run.roles.groups]
     if not (joins and run.service.is_settled):
         return False
@@ -222,7 +232,10 @@ def _why_replay_shows_nothing(run: Ledger) -> str:
 
 
 def _why_not_safe(run: Ledger) -> str:
-    """Return why a run cannot be called safe although no check failed and its output is as usual, or ""."""
+    """Return why a run cannot be called safe, although it shows no bug and no changed output, or "".
+
+    For example, the run may have ended before the service had finished its work.
+    """
     if run.base.service.is_awaited and not run.service.is_awaited:
         return "the run ended before the service had finished its work"
     if run.service.backlog:
@@ -243,7 +256,10 @@ def _why_not_safe(run: Ledger) -> str:
 
 
 def _why_incomplete(run: Ledger) -> str:
-    """Return the reason why a run could not reveal every bug that its fault looks for, if there is one."""
+    """Return why a run could have missed a bug that its fault is meant to expose, or "".
+
+    For example, a second instance of the service did not start, or a lost write would not have been visible.
+    """
     if replica := run.service.failed_replica:
         return (
             f"a second instance of the service {replica.detail}. Let each instance choose its own port and "
@@ -298,7 +314,10 @@ def _has_stopped(run: Ledger) -> bool:
 
 
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
-    """Return a "not judged" result with its reason, if a run without bugs or differences proves little."""
+    """Return a "not judged" result if a run found nothing wrong, but has too little evidence to be safe.
+
+    Return None if the evidence is enough.
+    """
     placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
     is_equal = isinstance(results[NO_LOSS], Holds) and not reason
     for name in (ORDER,) if _is_spread(run) else placement.tests:
@@ -356,7 +375,11 @@ def _clearance(
 
 
 def _losses(run: Ledger, differences: Sequence[Difference], verdicts: Sequence[Verdict]) -> Iterator[Verdict]:
-    """Report output that is missing after a failed test as lost, unless another violation explains it."""
+    """Yield a "lost" violation for each piece of output that is missing in a run whose test failed.
+
+    Nothing is yielded if another violation explains the failure, or if the output may have gone to a dead
+    letter topic or an error table.
+    """
     causes = {part.cause for verdict in verdicts for part in (verdict, *verdict.merged)}
     if not run.has_failed or run.service.backlog or not causes <= {*EARLY, "duplicates", "replayed"}:
         return
@@ -395,10 +418,11 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
 def counterparts(
     fault: Fault, runs: Sequence[History], baselines: Sequence[History]
 ) -> list[tuple[History, list[History]]]:
-    """Pair the history of each broker that the fault hit with the fault-free histories to compare it with.
+    """Find the fault-free histories to compare a run with. A history is one broker's or cluster's events.
 
-    A test command can start many brokers, and it is not always clear which belong to the same test, so
-    several histories may match. The list is empty if any history involved is truncated.
+    Return a pair for each history in `runs` that the fault hit: that history, and its matches in `baselines`.
+    There can be several matches, because a test command can start many brokers, and it is not always clear
+    which belong to the same test. A history gets no matches if it or one of them is truncated.
     """
     pairs = []
     for run in runs:

@@ -35,12 +35,13 @@ class Progress:
     """What had been delivered, stored and committed at one point in a test run.
 
     Attributes:
-        open: (group, topic, partition) with delivered records that the group has not committed.
+        open: each (group, topic, partition) in which the group has received records that it has not
+            committed.
         live: the groups that were sent records and have not left since.
         ends: by partition, the offset after the last delivered record.
-        received: by topic, the delivered records, each counted once.
-        written: by topic, the records that clients stored, also in open transactions.
-        visible: the same, without open and aborted transactions.
+        received: by topic, how many records were delivered, not counting redeliveries.
+        written: by topic, how many records clients stored, including those in open transactions.
+        visible: like `written`, but without the records of open transactions.
         commits: the commits that took effect, in order.
         batches: the stored batches that took effect, in order.
         effective_at: maps the event number of a transactional commit to the event number of the transaction's
@@ -92,8 +93,9 @@ class Progress:
                 self._take_effect(event)
 
     def _is_new(self, stored: Event) -> bool:
-        """Whether a batch is not an idempotent producer's retry, which is acknowledged with the offset of the
-        first attempt.
+        """Whether a batch is stored for the first time, and is not an idempotent producer's retry.
+
+        A retry is recognised by its offset, because the broker responds with that of the first attempt.
         """
         key = (*stored.place, stored.topic_id, stored.offset)
         is_new = stored.offset < 0 or key not in self._batches
@@ -225,8 +227,9 @@ class History:
         return {one.topic: groups[one.topic] or {NO_GROUP} for one in self.of("delivered")}
 
     def replay(self) -> Iterator[tuple[int, Event, Progress]]:
-        """Yield each event with its index and the state after it. The same state object
-        is updated each time.
+        """Go through the events in order, and yield (index, event, `Progress` after that event).
+
+        The same `Progress` object is yielded every time, updated in place.
         """
         progress = Progress(self.groups_by_topic)
         for index, event in enumerate(self.events):
@@ -242,7 +245,7 @@ class History:
 
     @cached_property
     def records(self) -> dict[str, list[Record]]:
-        """By topic, the records that the test seeded or a client stored, without aborted ones."""
+        """The records of each topic, both the initial ones and those produced, without aborted records."""
         return _records([*self.of("seeded"), *self.end.batches])
 
     @cached_property
@@ -251,8 +254,10 @@ class History:
 
     @cached_property
     def _sent(self) -> dict[tuple[str, int], tuple[list[Event], list[int], list[int]]]:
-        """For each partition: the deliveries sorted by offset, their start offsets, and the running maximum
-        of their end offsets.
+        """An index of each partition's fetch responses, for finding those that included a given offset.
+
+        It has three parallel lists: the responses sorted by start offset, their start offsets, and the
+        running maximum of their end offsets.
         """
         found = defaultdict(list)
         for one in sorted(self.of("delivered"), key=lambda one: one.offset):
@@ -287,7 +292,10 @@ class History:
         return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.groups_by_topic))
 
     def began_at_end(self, skipped: Record) -> bool:
-        """Whether a consumer skipped a record by starting at the log end, having no committed offset."""
+        """Whether the record `skipped` was missed because its consumer started at the end of the log.
+
+        This happens with auto.offset.reset=latest when the group has no committed offset.
+        """
         end, looked_up = 0, set[int]()
         for event in self.events:
             if event.kind == "request" and event.api == "ListOffsets":

@@ -23,10 +23,10 @@ The rounds show where the copies' ids appear in the output, and how much output 
 
 OWN_IDS: Final = re.compile(r"(?i)_?id|uuid|(event|message|ce)[_-]?id")
 ALL_IDS: Final = re.compile(r"(?i:(.*[_-])?(uu)?id|idempotency.?key)|.*(Id|ID)")
-"""Matches the name of any id field, including foreign keys such as `customer_id`.
+"""Matches the name of any id field in a record, including foreign keys such as `customer_id`.
 
-A foreign key may have to refer to an existing row. So copies of a record get new values in these fields only
-if changing the OWN_IDS fields was not enough.
+Exploration copies input records, and gives each copy new ids. A foreign key may have to refer to an existing
+row, so these fields are changed only if changing the record's own ids (`OWN_IDS`) was not enough.
 """
 
 _UUID: Final = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")

@@ -86,9 +86,9 @@ class Readings:
 
     @cached_property
     def numbered(self) -> set[tuple[Table, str]]:
-        """The (table, column) pairs whose values the service took from a sequence.
+        """The (table, column) pairs that the service filled with ids from a database sequence.
 
-        Valid once the run is over.
+        Read this only after the run has ended.
         """
         found = set()
         for observer, sequences in self._sequences.items():

@@ -28,9 +28,10 @@ class Sequences:
 
     @property
     def keys(self) -> list[tuple[str, str, str, str]]:
-        """The columns that may hold sequence values, as (table, column, key table, key column).
+        """The columns that may be filled from a sequence: integer primary keys, and references to them.
 
-        The last two name the primary key that the column refers to, or the column itself if it is that key.
+        Each is (table, column, key table, key column). The last two name the primary key. For the primary key
+        itself, they equal the first two.
         """
         return [
             (pattern_of(row["table"]), row["column"], pattern_of(row["key_table"]), row["key"])
@@ -38,7 +39,7 @@ class Sequences:
         ]
 
     def gave(self, values: Collection[object]) -> bool:
-        """Whether all of these values may have come from one database sequence during the run."""
+        """Whether one of the database's sequences could have generated all of `values` during the run."""
         for row in self._with("next"):
             # A client may have reserved the block on either side of its last value.
             reserved = 2 * row["block"] if row["block"] > 1 else 0

@@ -30,7 +30,11 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def _check_outcome(run: Ledger) -> Observation:
-    """Report input that was committed while database calls were delayed, before its rows were written."""
+    """Check that the service writes its table rows before it commits the offsets of their input.
+
+    This needs a fault that delays the service's database calls. It is a violation if the service commits
+    during the delay, and writes the rows only afterwards.
+    """
     if not (run.outcome.written or run.outcome.doubt):
         return None
     late, is_held = run.outcome.late_write, any(account.holds for account in run.accounts if account.is_calls)
@@ -131,10 +135,11 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
 
 
 def _first_after_all_commits(run: Ledger, account: Account) -> tuple[Event, Event] | None:
-    """Find the first output that the service tried to write when it had no uncommitted input left.
+    """Find a write that the service attempted after it had already committed all the input it had received.
 
-    Such output must be for input that was committed too early, unless input was redelivered before it. Return
-    the send or call together with the latest commit of that input, or None.
+    Such a write must belong to a record whose offset was committed too early. Return the first such send or
+    call, together with the latest of those commits. Return None if there is none, or if input was redelivered
+    before it, which could also explain the write.
     """
     rows = [row for group in account.groups for row in run.rows.get(group, ()) if row.deliveries]
     rows.sort(key=lambda row: row.deliveries[0].number)
@@ -175,8 +180,8 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:
     """Report an input record whose offset was committed, but whose output was never stored.
 
-    Call this only if the run without a fault already commits before it writes output. The missing output is
-    then blamed on that early commit.
+    Call this only if the service is known, from the run without a fault, to commit offsets before it writes
+    output. The missing output is then reported as the result of an early commit.
     """
     for row, commit in account.consumed:
         if row.lacks_effect and not row.may_be_merged:

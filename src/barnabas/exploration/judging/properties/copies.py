@@ -32,7 +32,10 @@ ONLY_PROGRESS: Final = "only progress is judged, because the ids of the added re
 
 _LATE_MS: Final = 3_000
 _OVERTAKEN_MIN: Final = 50
-"""While the service still works, an unprocessed record is lost only if one this much later is done."""
+"""How far, in offsets, a busy service must get past a record without output before it may count as lost.
+
+A smaller distance may only mean that the service processes records out of order.
+"""
 
 
 def _copies(run: Ledger) -> list[Row]:
@@ -71,10 +74,11 @@ def _showing(run: Ledger) -> dict[Event, int]:
 
 
 def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the input records among `copies` that the service seems to have passed over.
+    """Return the input records among `copies` that the service seems to have skipped.
 
-    Each has a unique id. A record is returned if its id is in no output topic or table, although the topic or
-    table of `trace` has the id of an input record at least `_OVERTAKEN_MIN` offsets later.
+    Each of `copies` has a unique id, and `trace` says which of those ids were found in one output topic or
+    table. A record counts as skipped if its id is in no output at all, although `trace` has a record that is
+    at least `_OVERTAKEN_MIN` offsets later.
     """
     present = {offset for other in run.outcome.traces for offset in other.offsets}
     last = trace.offsets[-1] - _OVERTAKEN_MIN
@@ -82,11 +86,13 @@ def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the input records among `copies` whose unique ids are missing from `trace`'s topic or table.
+    """Return the input records among `copies` whose output is missing from one output topic or table.
 
-    If the service still had lag at the end, output may merely be late. A record then counts only if its id is
-    in no output at all, a much later record's id is there, and it was committed over `_LATE_MS` before the
-    end.
+    Each of `copies` has a unique id, and `trace` says which of those ids were found in that topic or table.
+
+    If the service still had lag at the end of the run, output may merely be late. A record is then returned
+    only if its id is in no output at all, the id of a much later record was found, and its offset was
+    committed more than `_LATE_MS` before the end.
     """
     if end := run.service.unsettled:
         overtaken = _overtaken(run, trace, copies)
@@ -96,11 +102,14 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
-    """Return the input records among `copies` whose unique ids appear too often in `trace`'s topic or table.
+    """Return the input records among `copies` that have duplicate output in one output topic or table.
 
-    The normal count comes from probes, which are similar records sent before the fault. The limit is
-    `rows_each`, the highest count of a probe at the end of the run. For a redelivered record, the limit is
-    the highest count before the fault, because the redelivery may have duplicated the probes' output too.
+    Each of `copies` has a unique id, and `trace` says how often each id was found in that topic or table. An
+    id may appear up to `rows_each` times. That limit comes from the probes, which are a few trial records
+    sent before the fault: it is the most times that a probe's id appears at the end of the run.
+
+    A redelivery may have duplicated the probes' output too. So for a redelivered record, the limit is taken
+    from the probes' counts before the fault.
     """
     counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:
@@ -126,10 +135,11 @@ def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
 
 
 def _without_some_probes(run: Ledger) -> Iterator[Difference]:
-    """Yield a difference for each output topic or table that lacks the output of a probe.
+    """Yield a "missing" difference for each output topic or table that lacks the output of a trial record.
 
-    Probes are a few input records with unique ids, which exploration sends before the fault. A topic or table
-    is reported if it ends with only some of their ids, or if it had them before the fault and no longer does.
+    Before the fault, exploration sends a few trial input records with unique ids, called probes. A topic or
+    table is reported if it has only some of those ids at the end of the run, or if it had them before the
+    fault and has lost them.
     """
     counts = _probe_counts(run)
     partial = [trace for trace in counts if any(counts[trace]) and not run.roles.is_table(trace.topic)]
@@ -178,7 +188,8 @@ def repetition(run: Ledger, backlog: Event) -> Observation:
     """Check for duplicate output from the extra input records that a fault wrote after the test's body.
 
     Duplicate table rows are always a violation. Duplicate Kafka records and HTTP requests are a violation
-    only if the service neither restarted nor rejoined its group.
+    only if the service neither restarted nor rejoined its group, since at-least-once delivery explains them
+    otherwise.
     """
     copies = _copies(run)
     showing = _showing(run)

@@ -159,8 +159,9 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdic
 def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict | None:
     """Report lost output by counting records, which works even if keys do not match output to input.
 
-    The topic must have fewer records than in the run without a fault, although all input is committed. The
-    broker must also have refused a batch for that topic, with no input redelivered afterwards.
+    Three things must hold. The output topic has fewer records than in the run without a fault. The service
+    has committed all its input. And the broker refused a batch for that topic, after which no input was
+    redelivered.
     """
     if account.count >= expected.count or not (account.consumed and run.is_finished(account.groups)):
         return None
@@ -246,8 +247,10 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
 
 
 def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
-    """Report a topic with fewer records than in the run without a fault. This is a bug only if the test
-    fails, because an aggregate may write fewer, or the rest may follow a restart.
+    """Report an output topic that has fewer records than in the run without a fault.
+
+    This counts as a bug only if the test fails. A correct service may write fewer records because it
+    aggregates them, or may write the rest after a restart.
     """
     groups = run.roles.outputs.get(topic, frozenset())
     entry = run.topic(topic)
@@ -293,7 +296,10 @@ def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | No
 
 
 def _is_sent_again(run: Ledger, account: Account) -> bool:
-    """Whether input was redelivered after the last commit, and the service then resent all missing output."""
+    """Whether the service tried again to send all its missing output, and the broker refused it again.
+
+    Only attempts after a redelivery of input count, and that redelivery must follow the last offset commit.
+    """
     commit = run.last_commit(account.groups)
     again = [sent for topic in run.roles.topics_of(account.groups) for sent in run.topic(topic).redeliveries]
     later = [sent.number for sent in again if commit and sent.number > commit.number]
@@ -316,11 +322,11 @@ def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) ->
 
 
 def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Unknown:
-    """Judge whether an output topic has as many records as in the run without a fault.
+    """Check that an output topic has as many records as in the run without a fault.
 
     Return `Holds` if it has at least as many, or if the service read all its input and wrote enough dead
-    letters to explain the shortfall. Otherwise return `Unknown` with the reason, since a count alone proves
-    no loss.
+    letters to explain the shortfall. Otherwise return `Unknown` with the reason, because a lower count alone
+    does not prove that records were lost.
     """
     name, lacking = run.name(account.sink), expected.count - account.count
     if lacking <= 0:

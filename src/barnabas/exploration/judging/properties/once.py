@@ -168,10 +168,13 @@ def _redelivered(run: Ledger) -> Verdict | None:
 
 
 def _one_short(run: Ledger, group: str) -> Event | None:
-    """Return a group's last commit if the group commits off by one: the last record's offset, not the next.
+    """Detect a group that commits the offset of its last processed record, instead of that offset plus one.
 
-    A service that merely stopped before its final commit is not reported. To rule that out, all output must
-    be stored before the last commit. A group without output topics must have made one commit per record.
+    Return the group's last commit if so, and otherwise None.
+
+    A service that merely stopped before its final commit could look the same. To rule that out, all output
+    must have been stored before the last commit. If the group has no output topics, it must instead have made
+    one commit per record.
     """
     own = run.group(group)
     deliveries = [sent for name in {one.topic for one in own.commits} for sent in run.topic(name).deliveries]
@@ -212,7 +215,10 @@ def _last_offset(run: Ledger, base: Ledger, group: str) -> Verdict | None:
 
 
 def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """Report a group that finished its work, committed and left, but never committed one partition."""
+    """Report a group that processed all its input and left, but committed no offset for one partition.
+
+    This is checked only if the input has more partitions than in the run without a fault.
+    """
     commit, accounts = run.last_commit([group]), [one for one in run.accounts if group in one.groups]
     if not (commit and run.group(group).has_left and base.is_finished([group])):
         return None

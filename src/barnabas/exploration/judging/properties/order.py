@@ -80,7 +80,11 @@ def _position(record: Record) -> tuple[int, int]:
 
 
 def keyed_output(run: Ledger, topic: str) -> dict[str, list[Record]]:
-    """Return a topic's records by key. A keyless record takes the key of the input at the same position."""
+    """Group the records of an output topic by key.
+
+    A record without a key gets the key of the input record at the same position, provided that the input is
+    in one partition and has as many records as the output. Otherwise it is left out.
+    """
     outputs = run.topic(topic).updates
     sources = run.roles.topics_of(run.roles.outputs.get(topic, ()))
     inputs = [record for source in sources for record in run.topic(source).updates]

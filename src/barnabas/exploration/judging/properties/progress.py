@@ -24,7 +24,10 @@ from barnabas.testing.events import Event
 _AT_ONCE_MS: Final = 500
 _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
-"""A consumer that is silent for this long has given up. By default, every client rejoins sooner."""
+"""A consumer that shows no activity for this long after a fault is assumed to have stopped for good.
+
+With default settings, every client library rejoins its group sooner.
+"""
 
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 15_000
@@ -58,11 +61,12 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a group was making progress on a backlog when exploration stopped waiting, at `end`.
+    """Whether a group was still making progress on a backlog when exploration stopped waiting, at `end`.
 
-    The backlog is extra input that a fault wrote after the test's body. The group makes progress if it has no
-    lag, or has committed since the backlog began. Without a commit, it may still be in its first batch. That
-    counts too, if output for the added records has appeared and no member has joined or left.
+    The backlog is extra input that a fault wrote after the test's body. The group counts as making progress
+    if it has no lag, or has committed since the backlog began. A group that has not committed may still be
+    processing its first batch. It counts too, if some output for the backlog has appeared and no member has
+    joined or left.
     """
     backlog, own = run.service.backlog, run.group(group)
     if not backlog or end.kind == "stalled":
@@ -92,8 +96,9 @@ def _has_work_left(run: Ledger, group: str) -> bool:
 
 
 def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
-    """Report a consumer that leaves its group or falls silent at the fault, and never rejoins. A consumer
-    that leaves much later is assumed to be closing at the end of the test.
+    """Report a consumer that leaves its group or goes idle when the fault hits, and never rejoins.
+
+    A consumer that leaves much later is not reported. It is assumed to be closing at the end of the test.
     """
     hit = run.hit
     if (
@@ -191,11 +196,13 @@ def _activity(run: Ledger, group: str) -> list[Event]:
 
 
 def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
-    """Return the event at which a member left its group while it was still processing a batch.
+    """Return the event at which a member left its group while it was still processing a batch, or None.
 
-    A client does this when it exceeds max.poll.interval.ms. The sign is that the service still writes output
-    or makes calls more than `_SOON_MS` after leaving. Only the first join, leave or exit between `since` and
-    `end` is considered, and only in a run whose fault wrote extra input after the test's body.
+    A client does this when it exceeds max.poll.interval.ms. It shows as output or calls from the service more
+    than `_SOON_MS` after the member left.
+
+    This applies only to a run whose fault wrote extra input after the test's body. The leave must be the
+    first join, leave or exit between the events `since` and `end`.
     """
     moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
     moves = [move for move in moves if since.number < move.number < end.number]

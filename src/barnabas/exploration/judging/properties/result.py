@@ -21,7 +21,7 @@ class Basis(Enum):
     FAULT = auto()
     """The recorded events show harm that the injected fault exposed."""
     HABIT = auto()
-    """The service makes this mistake in the run without a fault too."""
+    """The bug does not depend on the injected fault: the service makes the same mistake without it."""
     FAILED_TEST = auto()
     """A correct service may do this too, so it is reported as a bug only if the test fails."""
 
@@ -96,18 +96,21 @@ class Difference(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Holds:
-    """The run kept the guarantee. If output is missing nonetheless, `note` says where it went."""
+    """The result of a check that found a guarantee, such as "nothing is lost", to hold in a run.
+
+    If some output is missing for a valid reason, `note` says where it went, such as to a dead letter topic.
+    """
 
     note: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """The run shows neither that a guarantee was kept nor that it was violated.
+    """The result of a check that could not tell whether a guarantee, such as "nothing is lost", held.
 
     Attributes:
-        is_chance: another run of the same fault may show more.
-        applies: False if the service, by its design, does not promise this property.
+        is_chance: the result depended on chance, so another run with the same fault may be conclusive.
+        applies: False if the service, by its design, does not promise this guarantee.
     """
 
     reason: str
@@ -132,7 +135,10 @@ Observation = Holds | Unknown | Verdict | None
 
 
 def combine(observations: Iterable[Observation]) -> Result:
-    """Merge one check's results for several topics or groups into the worst. No results give `Unknown`."""
+    """Merge one check's results for several topics or groups into one result.
+
+    `Violated` wins over `Unknown`, which wins over `Holds`. If there are no results, return `Unknown`.
+    """
     seen = [observation for observation in observations if observation]
     verdicts = [observation for observation in seen if isinstance(observation, Verdict)]
     doubts = [observation for observation in seen if isinstance(observation, Unknown)]
@@ -157,7 +163,10 @@ def violation(run: Ledger, cause: str, subject: str, *decisive: Event | None, **
 
 
 def link_of(run: Ledger, account: Account) -> tuple[str, str]:
-    """Return the input topics that feed an output, joined by `|`, and the output's name (`Verdict.link`)."""
+    """Return the data flow into one output, such as ("orders|refunds", "invoices"), for `Verdict.link`.
+
+    The first part is the input topics, joined by `|`. The second is the output topic or server.
+    """
     topics = run.roles.topics_of(account.groups)
     return "|".join([topic for topic in topics if topic in run.roles.inputs] or topics), account.sink
 

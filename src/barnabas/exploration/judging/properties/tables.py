@@ -34,7 +34,10 @@ _VALUE_CHARS_MAX: Final = 40
 
 
 class Harm(NamedTuple):
-    """A description of one wrong row, for a report."""
+    """One wrong row of a database table, with the text that describes it in a bug report.
+
+    `basis` says whether the row proves a bug by itself, or only if the test fails too.
+    """
 
     norm: Norm
     row: Row
@@ -48,7 +51,10 @@ def _value_text(value: Scalar) -> str:
 
 
 def keys_in(run: Ledger, rows: Iterable[Row]) -> set[str]:
-    """Return the input keys that occur in these rows, as a value or as a part of a path."""
+    """Return the keys of the Kafka input records that occur in these table rows.
+
+    A key may be a whole value, or a segment of a URL path, as 7 is in `/orders/7`.
+    """
     values = {
         part for row in rows for value in row.values() for part in (str(value), *re.split("[/?]", str(value)))
     }
@@ -86,9 +92,9 @@ def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
 def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
     """Return whether a wrong table row proves a bug by itself, or only if the test fails too.
 
-    Some tables vary even in a correct service, such as one with a row per batch. So the row is proof only if
-    the table is the service's only output, if the table normally gets at least one row per input record, or
-    if the row contains an input record's key.
+    Some tables vary even in a correct service, such as one with a row per batch. So the row is proof only in
+    three cases: the table is the service's only output, the table normally gets at least one row per input
+    record, or the row contains an input record's key.
     """
     is_only_effect = len(run.outcome.written) <= 1 and not run.outputs
     has_row_for_each = min(norm.written_count, len(set(norm.rows))) >= len(run.base.inputs)

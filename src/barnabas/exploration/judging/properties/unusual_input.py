@@ -12,11 +12,17 @@ _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
 _REREADS_MIN: Final = 5
 _LOOPS_MIN: Final = 10
-"""How often a record must be written back to count as a loop. Retry topics do so a few times too."""
+"""How many extra records per injected record show that the service loops, writing to its own input topic.
+
+A lower number is allowed, because a service with retries also writes a failed record back a few times.
+"""
 
 
 def stop(run: Ledger, base: Ledger) -> Verdict | None:
-    """Report a service that is stuck at unusual input, without relying on the test's assertions."""
+    """Report a service that is stuck at unusual input, such as a tombstone or an undecodable value.
+
+    This uses only the recorded events, so it does not matter whether the test failed.
+    """
     if run.disturbance.topic not in run.roles.readers:
         return None
     return _growth(run, base) or _at_record(run, base) or _unread_partition(run, base)
@@ -116,10 +122,10 @@ def _unread_partition(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
-    """Report a test that failed after unusual input, such as a tombstone, as a bug in the service's consumer.
+    """Blame the service for a test that failed after a fault added unusual input, such as a tombstone.
 
-    Return None if the service handled the input and another consumer may have failed the test. That is
-    possible if the service wrote extra output, or if another group reads the same topic.
+    Return None if the service handled the input, and a different consumer may have caused the failure. That
+    is possible if the service wrote extra output, or if another group reads the same topic.
     """
     topic = run.disturbance.topic
     readers, entry = run.roles.readers.get(topic), run.topic(topic)
