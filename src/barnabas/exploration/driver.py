@@ -30,14 +30,14 @@ from barnabas.exploration.running.trial import Seen
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PassedTest:
-    """A test or command that has passed without a fault.
+    """A test or command that has passed without a fault, and can now be rerun with faults.
 
     Attributes:
         histories: the events that each broker or cluster recorded in the passing run.
-        seen: the request counts of the passing run.
-        rerun: runs the test again, with a fault or without. Its last argument is an optional function that
-            says whether the events so far already decide the result. If they do, `rerun` may fail the run
-            early.
+        seen: how many requests of each API each broker received in the passing run.
+        rerun: runs the test again, with or without a fault. Its last argument is an optional function that
+            says whether the events recorded so far already decide the result. If they do, `rerun` may stop
+            the test early and report it as failed.
         show: prints a line while the runs are under way.
         terminal: the terminal for a progress line, if there is one.
         is_one_test: the brokers serve a single test. False for a command, which may run a whole test suite.

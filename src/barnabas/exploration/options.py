@@ -111,7 +111,10 @@ def _check_spelling(project: Mapping[str, Any]) -> None:
 
 
 def _table_of(path: Path) -> dict[str, Any] | None:
-    """Return the checked options of a file, or None if it has none."""
+    """Read and validate the exploration options in a barnabas.toml or pyproject.toml file.
+
+    Return None if the file has no table for them.
+    """
     table: Any = tomllib.loads(read_text_file(str(path)))
     if path.name == "barnabas.toml":
         arguments.fields("the file", table, _FILES[path.name])

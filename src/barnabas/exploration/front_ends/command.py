@@ -51,9 +51,9 @@ class Runs:
             results. Parallel runs each use their own copy of `Runs`, so that they do not share this
             attribute.
         is_hit: the fault affected a request.
-        seen: the brokers' request counts by API.
-        spare: set if the command ignores the broker that it is given, and starts its own. All later runs are
-            then given this one broker, to save starting a fresh one.
+        seen: how many requests of each API each broker received.
+        spare: a running broker to reuse. It is set if the command ignores the broker that it is given, and
+            starts its own. Reusing one broker then saves starting a fresh one for every run.
     """
 
     make: Callable[[], KafkaBase]
@@ -239,10 +239,13 @@ def explore_command(
     first_run_s: float,
     echo: Callable[[str], None],
 ) -> bool:
-    """Explore a command that has just passed, and return whether the exploration passes.
+    """Rerun a command that has just passed with each planned fault, and print the results.
+
+    Return whether the exploration passes.
 
     Args:
-        start: the first words of a command that replays a fault.
+        start: the beginning of the command line that is printed for replaying a fault: `barnabas run` and its
+            options.
     """
 
     def replay(fault: Fault) -> str:

@@ -1,7 +1,7 @@
-"""`pytest --kafka-explore`: reruns each passing test once for each fault of its plan.
+"""`pytest --kafka-explore`: reruns each passing test once for each fault that is planned for it.
 
-All runs of a test happen within its one pytest item, and a fault that breaks it fails its report. So exit
-codes, JUnit files and xdist need no special handling.
+All runs of a test happen within its one pytest item, which is reported as failed if a fault exposes a bug. So
+exit codes, JUnit files and xdist need no special handling.
 """
 
 from __future__ import annotations
@@ -189,7 +189,8 @@ class Rerunner(Injector):
         """Whether to install the fault as soon as the broker starts, and not just for the test function.
 
         Fixtures may already run the service and write its input, so most faults must be active during setup.
-        The exception is a one-off retriable fault without a topic or group filter.
+        The exception is a fault that hits a single request, has no topic or group filter, and is one that
+        clients retry, such as a dropped response.
         """
         return self.fault is not None and not self.fault.counts_all_requests
 
@@ -333,7 +334,10 @@ class Rerunner(Injector):
 
 
 class Replayer(Rerunner):
-    """The pytest plugin of `--kafka-fault`, for a fault that can be judged only against a run without it."""
+    """The pytest plugin of `--kafka-fault`, for a fault whose effect must be compared with a normal run.
+
+    It runs each test without the fault, reruns it with the fault, and compares the two runs.
+    """
 
     def __init__(
         self,

@@ -26,7 +26,10 @@ from barnabas.testing.name_patterns import pattern_of
 _METHODS: Final = {action: kind for action, kind in ALL_KINDS.items() if kind.explored_as}
 
 APPLICATION_KINDS: Final = tuple(action for action, kind in ACTIONS.items() if kind.explored_as == action)
-"""The broker faults that a client cannot hide from the application, in the order in which they are tried."""
+"""The kinds of broker fault that reach the application, because a client's retries do not hide them.
+
+An example is `refuse_output`. They are listed in the order in which exploration tries them.
+"""
 
 SERVICE_KINDS: Final = tuple(
     dict.fromkeys(
@@ -35,9 +38,10 @@ SERVICE_KINDS: Final = tuple(
         if not (kind.explored_as in APPLICATION_KINDS or kind.is_retried or kind.changes_input)
     )
 )
-"""The kinds of fault that need more than a broker: a proxy, or control over the service under test.
+"""The kinds of fault that a broker cannot inject alone, such as `crash` and `calls`.
 
-Those that only exploration can inject are included.
+They need a proxy, or control over the service under test. The list includes kinds that only exploration can
+inject, and a test cannot.
 """
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
@@ -48,9 +52,9 @@ PROGRESS_KINDS: Final = {
     for kind in _METHODS.values()
     if kind.changes_input and kind.variant_of
 }
-"""Maps each fault that checks only that the service keeps consuming to the one that also checks output.
+"""Maps the weaker variant of an unusual-input fault to the full fault, as `poison_progress` to `poison`.
 
-An example is `poison_progress` to `poison`.
+The weaker variant checks only that the service keeps consuming. The full fault also checks its output.
 """
 
 _QUALIFIER: Final = re.compile(
@@ -73,10 +77,11 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
 
 
 def _names(given: str, own: str, is_pattern: bool) -> bool:
-    """Whether `given`, a topic, group or server in the user's `accept` list, matches `own`, that of a fault.
+    """Whether a name in the user's `accept` list (`given`) matches a fault's topic, group or server (`own`).
 
-    `is_pattern` says that the `accept` entry ended in a wildcard `*`, which the caller has removed. An empty
-    `given` then matches any name. The `*` may also have been part of a name, so `orders-` matches `orders-*`.
+    `is_pattern` says that the whole `accept` entry ended in `*`, which the caller has removed. An empty
+    `given` then matches any name. The removed `*` may also have been the end of a name, so `orders-` then
+    matches `orders-*`.
     """
     return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
 
@@ -93,10 +98,10 @@ class Fault:
         input: the input topic whose records the broker withholds as part of the fault, if that is not
             `topic`.
         others: faults in other Kafka APIs that are injected in the same run as this one.
-        from_record, target, only: further limits on what the fault hits; see `faults.Match`,
-            `faults.CallMatch` and `FaultRule` respectively.
-        is_compared: a replay also runs the test without the fault, and compares the output. This flag matters
-            only for faults that clients retry, because the others are always compared.
+        from_record, target, only: further filters, which select the record, the server, and the topics or
+            groups that the fault hits. See `faults.Match`, `faults.CallMatch` and `FaultRule` respectively.
+        is_compared: when the fault is replayed, also run the test without it and compare the output. This
+            matters only for faults that clients retry, because the others are always compared.
     """
 
     fixture: str
@@ -150,15 +155,19 @@ class Fault:
 
     @property
     def counts_all_requests(self) -> bool:
-        """Whether this is a one-off fault that clients retry, with no topic or group filter.
+        """Whether the fault picks its one request by counting all requests of its API, in any topic or group.
 
-        Test brokers of 0.5.0 support only such faults.
+        This holds for a fault that clients retry, hits a single request, and has no topic or group filter.
+        Test brokers of Barnabas 0.5.0 support only such faults.
         """
         return self.kind == REQUESTS and not (self.topic or self.group or self.is_lasting)
 
     @property
     def file(self) -> str:
-        """The file in which test brokers of 0.8.0 and earlier look for this fault, if they support it."""
+        """The name of the file that passes this fault to a test broker of Barnabas 0.8.0 or earlier.
+
+        Empty if those versions do not support this kind of fault.
+        """
         if not self.spec.file:
             return ""
         if self.from_record or self.is_compared or any(fault.only for fault in (self, *self.others)):
@@ -169,7 +178,10 @@ class Fault:
 
     @property
     def option(self) -> str:
-        """The text that `parse` reads, for `barnabas run --fault` and `pytest --kafka-fault`."""
+        """The fault as a value for `barnabas run --fault` or `pytest --kafka-fault`. `parse` reads it.
+
+        An example is `drop_response:Produce,topic=orders,after=2`.
+        """
         qualifiers = {
             "topic": self.topic or None,
             "input": self.input or None,
@@ -189,11 +201,13 @@ class Fault:
 
     @classmethod
     def parse(cls, text: str, *, is_pattern: bool = False) -> Fault:
-        """Read METHOD[:ARGUMENT]...[,QUALIFIER=VALUE]..., or raise ValueError.
+        """Parse a fault such as `drop_response:Produce,topic=orders`, or raise ValueError.
+
+        The syntax is METHOD[:ARGUMENT]...[,QUALIFIER=VALUE]...
 
         Args:
-            is_pattern: whether the text comes from the user's `accept` list. It then only has to match
-                faults, so it may leave out a topic that injecting the fault would need.
+            is_pattern: the text comes from the user's `accept` list, so it is only matched against faults and
+                never injected. It may then leave out a topic that would otherwise be required.
         """
         from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
 
@@ -237,9 +251,9 @@ class Fault:
         return fault
 
     def is_covered_by(self, accepted: str) -> bool:
-        """Whether an entry of the user's `accept` list names this fault.
+        """Whether `accepted`, an entry of the user's `accept` list, matches this fault.
 
-        An entry that ends in `*` has to match only in the parts that it specifies.
+        If the entry ends in `*`, the arguments and filters that it leaves out may have any value.
         """
         other = Fault.parse(accepted.removesuffix("*"), is_pattern=True)
         if other.method in self.spec.variant_of:

@@ -1,7 +1,8 @@
 """Decides where to inject each kind of fault, from what happened in a run without a fault.
 
 A *site* is a topic, group or server that a fault can hit. Each function here yields one list of faults per
-site, with the one most likely to expose a bug first. `request_plan` places the faults that clients retry.
+site, starting with the fault that is most likely to expose a bug. Faults that clients retry, such as a
+dropped response, are planned in `request_plan` instead.
 """
 
 from __future__ import annotations
@@ -21,18 +22,24 @@ from barnabas.testing.kinds import ACTIONS
 
 _SHORT_HOLD: Final = ("2",)
 _LONG_HOLD: Final = ("6",)
-"""The seconds of a delay that outlasts the default auto.commit.interval.ms, as a fault's arguments."""
+"""The arguments of a fault that delays the service's output or calls: the delay in seconds.
+
+It outlasts the default auto.commit.interval.ms, so that an automatic commit falls within it.
+"""
 
 _PROMPT_MS: Final = 1_500
 _CLOSING_MS: Final = 500
 _TIMER_MS: Final = 4_000
-"""A commit within this time of joining cannot be an automatic commit with the default interval."""
+"""A commit within this time of joining the group is assumed to be explicit, and not an auto-commit.
+
+The time is shorter than the default auto.commit.interval.ms.
+"""
 
 _CALLS_MAX: Final = 4
 
 
 class Reader(NamedTuple):
-    """A group whose members read a topic."""
+    """A consumer group, and one topic that it reads."""
 
     group: str
     topic: str
@@ -43,8 +50,9 @@ class Sites:
     """The topics, consumer groups and servers at which exploration may inject faults.
 
     Attributes:
-        other_written: further topics whose writes may get faults. They are the service's internal topics that
-            nobody read, such as changelogs, and the input topics if the user's filters select them.
+        other_written: topics besides `outputs` whose Produce requests may get faults. They are the service's
+            internal topics that nobody read, such as changelogs, and any input topics that the user's filters
+            select.
         supplies: the topics that are treated as input, although their producer may be the service under test.
         inferred_test_readers: the consumer groups that seem to belong to the test, although neither the user
             nor the testing library says so.
@@ -91,16 +99,19 @@ class Placement:
 
 
 def group_filter(group: str) -> str:
-    """Return a group's name pattern without its `#N` suffix.
+    """Return the name with which a fault selects a consumer group, such as `billing-*` for `billing-*#2`.
 
-    The suffix numbers the groups that match one pattern, as in `billing-*#2`. A fault tells such groups
-    apart by their topic instead.
+    In recorded names, `*` replaces a random part, and `#N` numbers the groups that then have the same name. A
+    fault cannot use that number, and tells such groups apart by their topic instead.
     """
     return group.partition("#")[0] if "*" in group else group
 
 
 def _commits_promptly(base: Ledger, group: str) -> bool:
-    """Whether a group committed soon after its first records, neither by a timer nor because it closed."""
+    """Whether a group commits as soon as it has processed records, judged by its first commit.
+
+    A commit from the auto-commit timer does not count, and neither does one made when the consumer closes.
+    """
     history = base.history
     start = next((event for event in history.of("joined", "assigned") if event.group == group), None)
     row = next((row for row in base.rows.get(group, ()) if row.is_consumed), None)
@@ -251,10 +262,12 @@ def _at_call(fault: Fault, call: Event) -> Fault:
 def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fault]:
     """Return copies of a fault, aimed at the database or HTTP calls that are most likely to expose a bug.
 
-    Those are the service's last calls before its first offset commit, and its last calls for the first input
-    record. A fault normally selects a call by its position, but the position of a call that ends a batch
-    varies with the batch size. So if such a call has the same content in every run, as COMMIT does, the fault
-    selects it by a hash of that content.
+    These are the service's last calls before its first offset commit, and its last calls for the first input
+    record.
+
+    A fault normally selects a call by its position, such as the third call. But the position of the call that
+    ends a batch varies with the batch size. So if that call has the same content in every run, as COMMIT
+    does, the fault selects it by a hash of its content.
     """
     if not account.groups:
         return [_at_call(fault, call) for call in _calls_around_first_output(sites.base, account)]
@@ -517,4 +530,4 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "add_gaps": Placement(_at_inputs, "Each input topic gets gaps in its offsets."),
     "add_partitions": Placement(_add_partitions, "Each input and output topic gets two more partitions."),
 }
-"""Where each fault is injected and what is checked afterwards, by the name of the fault's method."""
+"""Maps each fault's method name to where exploration injects that fault and what it then checks."""

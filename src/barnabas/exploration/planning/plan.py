@@ -31,7 +31,10 @@ DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQ
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
 Place = tuple[tuple[str, str], ...]
-"""Identifies something that exploration could not check, as (key, value) pairs such as ("table", "polls")."""
+"""The name of a table, topic or other thing that exploration could not check, as (key, value) pairs.
+
+An example is `(("table", "orders"),)`.
+"""
 
 
 def parse_kinds(text: str) -> tuple[str, ...]:
@@ -98,8 +101,8 @@ class Scope:
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request should get no fault, because the test sent it and not the service.
 
-        The user's topic and client filters override this. Sometimes exploration can only guess which clients
-        are the test's. It then spares only the requests with which the test writes the service's input.
+        This is always False if the user has named the topics or clients that get faults. If exploration can
+        only guess which clients are the test's, it exempts just the requests that write the service's input.
         """
         roles = roles_of(base, self.roles)
         if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):
@@ -186,10 +189,10 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
 
 
 def _only(api: str, request: Event, roles: Roles) -> str | None:
-    """Return a value for `FaultRule.only`, so that a fault in `api` hits the service and not the test.
+    """Return a filter (`FaultRule.only`) that makes a fault hit the service's requests and not the test's.
 
-    For Produce, it names the topics that the service writes, as in `invoices|audit`. Return "" if the API's
-    requests cannot be filtered, and None if only the test's own clients use the API.
+    For example, the filter for Produce names the topics that the service writes, as in `invoices|audit`.
+    Return "" if requests of `api` cannot be filtered, and None if only the test's own clients use that API.
     """
     if roles.has_listener:
         return DECLARED_SERVICE
@@ -205,7 +208,10 @@ def _only(api: str, request: Event, roles: Roles) -> str | None:
 
 
 def _aimed(fault: Fault, targets: Sequence[tuple[Event, History]], scope: Scope) -> Fault | None:
-    """Restrict a fault so that it spares the test's clients, or return None if it could hit only them."""
+    """Add a filter to a fault so that it hits the service's clients and not the test's.
+
+    Return None if the fault could hit only the test's clients.
+    """
     roles = [roles_of(base, scope.roles) for _, base in targets]
     is_known = all(each.source for each in roles) and not scope.is_explicit
     # Only the first request of a polling API is recorded, and the filter moves its fault to the service's.

@@ -45,7 +45,11 @@ _TO_ANY_BROKER: Final = ("InitProducerId", "FindCoordinator")
 
 
 def unplanned(seen: Counts) -> list[str]:
-    """Name the APIs whose requests get no fault, apart from those that set up a connection."""
+    """Return the names of the APIs that clients used but that get no fault, for the summary.
+
+    APIs that only set up a connection are left out. An API that clients call in a loop gets a fault only at
+    its first request, and is listed as in "Fetch after the first".
+    """
     return sorted(
         {
             f"{api} after the first" if api in _FAULTS else api
@@ -65,7 +69,10 @@ def plan(seen: Counts) -> list[Fault]:
 
 
 def by_api(seen: Counts) -> list[Fault]:
-    """Return the faults to try, ordered by API and fault, with the likeliest to expose a bug first."""
+    """Return the faults to try, given the request counts by API.
+
+    They are ordered by API and then by type of fault, starting with those most likely to expose a bug.
+    """
     faults = [
         Fault(
             fixture,

@@ -24,9 +24,10 @@ UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _REPEATS: Final = (How.REPEATED, How.REPLAYED)
 _VALID_INPUT: Final = ("aborted", "gaps", "partitions")
-"""The kinds of fault that only add valid input.
+"""The kinds of fault whose input is valid: aborted transactions, offset gaps and extra partitions.
 
-Nothing fails under them, so an `accept` entry that is meant for failures does not cover them.
+They make no request fail. So an `accept` entry that allows a difference after a failure, such as repeated
+output, does not apply to them. The entry must have a `kind` qualifier, or the label `differs`.
 """
 
 _QUALIFIERS: Final = {
@@ -55,9 +56,9 @@ class Name(NamedTuple):
 
 
 def parse_acceptance(text: str) -> Name | None:
-    """Parse an `accept` entry such as `repeated,topic=invoices`, or raise ValueError.
+    """Parse an `accept` entry that has qualifiers, such as `repeated,topic=invoices`, or raise ValueError.
 
-    Return None if the entry is only a bug's label, such as `lost`, or names a fault.
+    Return None for the two other forms of entry: a bare bug label such as `lost`, and a fault.
     """
     label, *qualifiers = text.split(",")
     if label not in _QUALIFIERS or text in CAUSES:
@@ -93,7 +94,8 @@ def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
 def difference_name(fault: Fault, difference: Difference) -> Name:
     """Return the `accept` entry that allows a difference in output, such as `repeated,topic=invoices`.
 
-    If the fault added input, the entry includes the kind of fault, so that it is accepted separately.
+    The entry also names the kind of fault if the difference may be due to input that the fault added, or if
+    the service repeated finished work. It then allows the difference only under that kind of fault.
     """
     has_other_input = fault.spec.changes_input or may_be_a_limit(fault, difference)
     return Name.of(
@@ -137,7 +139,8 @@ def finding_name(fault: Fault, verdict: Verdict) -> Name:
 def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
     """Whether an `accept` entry such as `lost,topic=invoices` allows a bug that was found.
 
-    `early_commit` and `commit_ahead` cover each other, because timing decides which is reported.
+    The labels `early_commit` and `commit_ahead` are interchangeable here. Both mean that an offset was
+    committed too early, and timing decides which one is reported.
     """
     labels = EARLY if finding.label in EARLY else (finding.label,)
     return acceptance.label in labels and _agrees(
@@ -146,9 +149,9 @@ def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
 
 
 def is_wider(text: str, covered: Name) -> bool:
-    """Whether an `accept` entry is broader than needed to allow one result.
+    """Whether the `accept` entry `text` allows more than the one result `covered`.
 
-    It is if it covers other topics or tables too, or any kind of difference.
+    It does if it also allows other topics or tables, or every kind of difference.
     """
     places = {pair for pair in covered.qualifiers if pair[0] in ("topic", "table", "column", "target")}
     if acceptance := parse_acceptance(text):
@@ -157,9 +160,10 @@ def is_wider(text: str, covered: Name) -> bool:
 
 
 def gap_name(fault: Fault) -> Name:
-    """Return the `accept` entry that allows a kind of fault to stay unchecked at one topic, group or server.
+    """Return the `accept` entry that tolerates having no conclusive run for a kind of fault at one target.
 
-    An example is `unjudged,kind=crash,target=billing`. Faults of the kind `requests` have no target.
+    The target is a topic, group or server, as in `unjudged,kind=crash,target=billing`. The entry has no
+    target for the kind `requests`, which comprises the faults that clients retry.
     """
     target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
     return Name.of(UNJUDGED, kind=fault.kind, target=target)
@@ -178,7 +182,8 @@ def run_name(fault: Fault) -> Name:
 def covers_gap(text: str, gap: Name) -> bool:
     """Whether the `accept` entry `text` allows `gap`, which is something that exploration could not check.
 
-    A `differs` entry also covers a table or topic that cannot be compared.
+    This normally takes an entry with the label `unjudged`. For a table or topic whose content cannot be
+    compared between runs, the label `differs` works too.
     """
     acceptance, own = parse_acceptance(text), dict(gap.qualifiers)
     labels = (UNJUDGED,) if "kind" in own else (UNJUDGED, _ANY_DIFFERENCE)

@@ -1,7 +1,7 @@
-"""The advice printed with each bug: what was expected, and a fix if the evidence shows the cause.
+"""The advice printed with each bug: what a correct service does, and a fix if the cause is known.
 
-Wrong advice is worse than none. Many different bugs cause missing or repeated output, so that evidence alone
-gets no fix.
+Wrong advice is worse than none. Missing or repeated output can have many different causes, so no fix is
+suggested if that is the only evidence.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ _AT_THE_RECORD: Final = {
     "tombstones": "Handle a null value before decoding it.",
     "poison": "Catch the decoding error, and skip the record or send it to a dead letter topic.",
 }
-"""The fixes for a service that was seen to stop exactly at the unusual record."""
+"""The suggested fixes for a service that got stuck at an injected tombstone or undecodable record."""
 
 _EARLY_FIXES: Final = {
     "early_commit": "Commit an offset only after the output of its records is acknowledged.",

@@ -8,7 +8,11 @@ from barnabas.exploration.planning.fault import Fault
 
 
 class FaultText(NamedTuple):
-    """When a service meets a kind of fault in production, and what Barnabas does to imitate that."""
+    """The two phrases with which a report describes a kind of fault.
+
+    `occasion` is the situation in production, such as "when a send is slow". `action` is what Barnabas did to
+    imitate it, such as "delayed the service's send for a few seconds".
+    """
 
     occasion: str
     action: str

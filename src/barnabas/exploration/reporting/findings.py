@@ -163,7 +163,7 @@ class Findings:
         return [*self.safe, *differing, *self.broken, *self.known, *self.repeats]
 
     def unneeded(self, accepted: Sequence[str]) -> list[str]:
-        """Return the entries of the user's `accept` list that match no bug that was found."""
+        """Return the entries of the user's `accept` list that allowed none of the bugs that were found."""
         return [
             text
             for text in accepted
@@ -230,7 +230,7 @@ def parts_of(verdict: Verdict) -> list[Verdict]:
 
 
 def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
-    """Return the violations that make up one bug, each keyed by the `accept` entry that allows it.
+    """Split a bug into the violations that were merged into it, keyed by the `accept` entry that allows each.
 
     One bug can affect several tables or topics. Each gets its own entry, so that a user who accepts the bug
     for one table does not accept it for another.
@@ -249,9 +249,11 @@ def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
 def apply_acceptances(
     accepted: Sequence[str], fault: Fault, verdict: Verdict
 ) -> tuple[list[tuple[str, Name]], Verdict | None]:
-    """Match the user's `accept` entries against the violations that make up one bug.
+    """Work out which parts of a bug the user's `accept` list allows.
 
-    Return each (entry, name of a violation that it allows), and what remains unaccepted, or None.
+    A bug can consist of several violations, such as one per table. Return two things. The first is a list of
+    pairs: an `accept` entry, and the name of a violation that it allows. The second is the bug without those
+    violations, or None if all are allowed.
     """
     whole, uses, rest = _covering_all(accepted, fault, verdict), list[tuple[str, Name]](), []
     for name, part in named_parts(fault, verdict).items():
@@ -269,15 +271,18 @@ def apply_acceptances(
 
 
 def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the `accept` entries that together allow a whole bug, or none if a part is not allowed."""
+    """Return the `accept` entries that allow a bug.
+
+    A bug can consist of several violations, such as one per table. The set is empty unless all are allowed.
+    """
     uses, rest = apply_acceptances(accepted, fault, verdict)
     return set() if rest else {text for text, _ in uses}
 
 
 def _covering_all(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the `accept` entries that allow a bug in any table or topic.
+    """Return the `accept` entries that allow a bug whichever tables or topics it affects.
 
-    Those are bare labels such as `lost`, and entries that name a fault.
+    These are bare bug labels such as `lost`, and entries that name the fault that exposed the bug.
     """
     causes = accepted_as(verdict)
     faults = [fault]
@@ -313,7 +318,10 @@ def headline(verdict: Verdict, outcome: Outcome) -> str:
 
 
 def uncompared(*, has_failed: bool) -> str:
-    """Return the message for a replayed fault that has no run without the fault to be compared with."""
+    """Return the message for a replayed fault whose run was not compared with a fault-free run.
+
+    It says whether the test passed, and how to request the comparison.
+    """
     result = "failed" if has_failed else "passed"
     return f"the test {result} with the fault; add ,compare=yes to judge its outcome"
 
@@ -323,7 +331,7 @@ def printable(line: str) -> str:
 
 
 def _history_lines(events: Sequence[Event]) -> list[str]:
-    """Describe events, with the seconds since the first."""
+    """Return a report line for each event, with its time in seconds since the first event shown."""
     told = [one for one in events if one.kind in _EVENT_TEXTS][:_EVENTS_MAX]
     lines = []
     for one in told:

@@ -48,9 +48,10 @@ class Item:
 
     @property
     def is_offered(self) -> bool:
-        """Whether the summary prints a line that the user can add to `accept` to allow this result.
+        """Whether the summary suggests an `accept` entry with which the user can allow this result.
 
-        It prints none for a kind of fault that never ran, which needs a larger budget of runs instead.
+        It suggests none for a kind of fault that never ran because the limit on the number of runs was
+        reached. The remedy for that is a higher limit.
         """
         return self.is_acceptable and not self.is_accepted and self.text != OVER_BUDGET
 
@@ -58,14 +59,16 @@ class Item:
 class Gate:
     """Decides whether an exploration passes, by matching its results against the user's `accept` list.
 
-    Besides bugs, the results are differences in output, and *gaps*: things that could not be checked.
+    There are three kinds of result: bugs, differences in output, and *gaps*, which are things that could not
+    be checked.
 
-    A fault whose run could not be judged is normally a gap. It is not one if the fault did no harm, and other
-    faults of its kind checked the same guarantees at the same topic, group or server.
+    A fault whose run could not be judged is normally a gap. The exception is a fault that did no harm, if
+    other faults of its kind checked the same guarantees at the same topic, group or server.
 
     Attributes:
-        gaps: an item for each kind of fault that has no judged run at some topic, group or server, for each
-            other fault whose run could not be judged, and for anything that no run can check.
+        gaps: the things that could not be checked. They are each kind of fault without a judged run at some
+            topic, group or server; each other fault whose run could not be judged; and anything that no run
+            can check.
         used: the `accept` entries that allow a difference or a gap.
         covered: pairs of an `accept` entry and the name of a difference or gap that it allows.
     """
@@ -131,7 +134,7 @@ class Gate:
         return gaps
 
     def why_it_fails(self, *, is_strict: bool) -> str:
-        """Return why the exploration fails, or nothing if it passes."""
+        """Return why the exploration fails, or "" if it passes."""
         findings = self._findings
         differences, gaps = (
             sum(not item.is_accepted for item in items) for items in (self.differences, self.gaps)

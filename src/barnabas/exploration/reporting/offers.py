@@ -1,4 +1,7 @@
-"""Suggests entries for the user's `accept` list, with what each allows in production and how to avoid it."""
+"""Suggests entries for the user's `accept` list, which names the results that should not fail a test.
+
+Each suggestion says what it would allow to happen in production, and how to avoid needing it.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ from barnabas.exploration.reporting.findings import printable
 from barnabas.exploration.reporting.gate import OVER_BUDGET
 
 BY_DESIGN: Final = ("duplicates", "replayed", "early_commit")
-"""The reported bugs that a correct design can also show. Only these get a suggested `accept` entry."""
+"""The labels of the bugs that may be intended behaviour, such as duplicates under at-least-once delivery.
+
+The summary suggests an `accept` entry only for these bugs.
+"""
 
 _HELD_BACK: Final = ("missing", "uncertain", "early_commit", "replayed")
 _MEANINGS: Final = {
@@ -73,7 +79,7 @@ _REMEDIES: Final = {
     "check in your code that each commit follows its write, and accept this gap",
     "this filter": "Correct the filter",
 }
-"""Advice on how to make an unchecked case checkable, by a substring of the reason why it was not checked."""
+"""Maps a phrase in the reason why something could not be checked to advice on how to make it checkable."""
 
 
 def gap_subject(name: Name) -> str:
@@ -87,10 +93,10 @@ def gap_subject(name: Name) -> str:
 
 
 def with_remedy(reason: str, name: Name | None = None) -> tuple[str, str]:
-    """Return why something could not be checked, and advice on how to make it checkable.
+    """Return a pair: why something could not be checked, and advice on how to make it checkable.
 
-    The advice is looked up in `_REMEDIES`. If `reason` matches nothing there, it is split in two: its first
-    sentence is the explanation, and the rest is the advice. A reason of one sentence gets generic advice.
+    The advice comes from `_REMEDIES`, if that has an entry for `reason`. Otherwise the first sentence of
+    `reason` is the explanation and the rest is the advice, with generic advice if there is no rest.
     """
     for part, remedy in _REMEDIES.items():
         if part in reason:

@@ -1,6 +1,7 @@
-"""Writes the results of explorations as one HTML page, with the console's templates and style.
+"""Writes the results of explorations as one HTML page, with the web console's templates and style.
 
-A section is rendered where its test ran, because only text travels between pytest's processes.
+Each test's section is rendered to HTML in the process that ran the test, because only text is passed between
+pytest's processes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Shows how far an exploration is, in place of a line for each run."""
+"""Shows an exploration's progress as a single status line, instead of printing a line for each run."""
 
 from __future__ import annotations
 

@@ -162,7 +162,8 @@ class Summary:
     def _offered_for(self, fault: Fault) -> list[Name]:
         """Return the `accept` entries to suggest for the bug that a fault exposed.
 
-        None is suggested if the test failed because of the bug, since that shows that it is unintended.
+        Only behaviour that may be intended, such as duplicates, gets a suggestion. It gets none if it was
+        reported because it made the test fail, since that shows that it is not intended.
         """
         parts = named_parts(fault, self.findings.verdicts[fault])
         return [
@@ -174,8 +175,8 @@ class Summary:
     def _finding_lines(self, replay: Callable[[Fault], str]) -> list[str]:
         """Return the summary lines for the bugs that were found.
 
-        A symptom, such as duplicates in one database, can come from several bugs. So it is listed once for
-        each kind of fault that exposed it, and for each table that it affects.
+        One symptom, such as duplicates in a database, can have several causes. So a symptom is listed once
+        for each kind of fault that exposed it, and once for each table that it affects.
         """
         lines, shown, offered = [], set[tuple[str, ...]](), set[Name]()
         for fault in (fault for faults in self.findings.by_cause() for fault in faults):

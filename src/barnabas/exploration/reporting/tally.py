@@ -12,9 +12,9 @@ from barnabas.exploration.reporting.findings import Findings
 RESULTS: Final = ("safe", "partly safe", "differs", "broke", "not judged", "not run")
 
 Tally = dict[str, list[int]]
-"""For each kind of fault, how many faults have each of the RESULTS.
+"""Maps each kind of fault to its number of faults per result ("safe", "broke" and so on).
 
-It is plain JSON, so that processes can exchange it.
+The counts are in the order of `RESULTS`. The type is plain JSON, so that processes can exchange it.
 """
 
 

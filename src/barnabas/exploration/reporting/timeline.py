@@ -118,7 +118,11 @@ def _is_shown(roles: Roles, event: Event) -> bool:
 
 
 def _marks(history: History, record: Record | None, label: str) -> dict[int, str]:
-    """Return the labels of the highlighted events, by event number."""
+    """Return the labels that highlight events in a timeline, such as "sent again", by event number.
+
+    Redeliveries and duplicate output are labelled. So are the deliveries, output and commit of the input
+    record `record`, with `label` and its key, as in "lost: key 7".
+    """
     marks = {one.number: "sent again" for one in history.redeliveries}
     stored = set[tuple[str, tuple[str, str]]]()
     for batch in history.end.batches:

@@ -16,9 +16,10 @@ from barnabas.exploration.running.expectation import Expectation, why_unread, wi
 _TRIES: Final = 3
 _GLANCE_S: Final = 3
 _SEARCH_S: Final = 20
-"""How long snapshots of the service's tables may delay a test's body in total.
+"""The most time that table snapshots may add to a test's body, if the test seems to delete the rows.
 
-The limit is `_GLANCE_S` normally, and `_SEARCH_S` if the test seems to delete rows.
+The snapshots are taken during the test, to see the service's rows before they are deleted. Other tests get
+the shorter limit `_GLANCE_S`.
 """
 
 

@@ -1,7 +1,8 @@
-"""Preserves the rows that the service wrote, for a test that empties its tables before its body ends.
+"""Preserves the rows that the service wrote, for a test that empties its tables before it ends.
 
-The tables are also read while the body runs, after each step of the service. If the test then empties a
-table, the last of those snapshots is used instead, provided that the service had finished by then.
+A snapshot after such a test would find nothing. So the tables are also snapshotted during the test, after
+each step of the service. If the test then empties a table, the last snapshot before that is used, provided
+that the service had finished its work by then.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ from barnabas.testing.outcome.tables import UnreadableError
 
 _COMMIT_WAIT_S: Final = 1
 _CLEANUP_MS: Final = 1_000
-"""A snapshot taken at least this long before the end of the test's body is assumed to precede its cleanup."""
+"""How long a test is assumed to take, at most, to empty its tables at the end of its body.
+
+An older snapshot of the tables is taken to show them before that cleanup.
+"""
 
 
 def _has_written(readings: Readings, reading: Reading, table: Table) -> bool:
@@ -34,7 +38,10 @@ def _work(events: Sequence[Event]) -> list[Event]:
 
 
 def emptied_tables(history: History, given: GivenRoles) -> Iterator[Table]:
-    """Yield the tables whose rows the test, and not its service, deleted in a run without a fault."""
+    """Yield the tables that the test itself emptied as cleanup, judging by a run without a fault.
+
+    Tables whose rows the service deleted are not included.
+    """
     readings, has_work = history.readings, bool(_work(history.events))
     for table in readings.after:
         steps = [pair for pair in pairwise(readings.all) if _has_written(readings, pair[0], table)]

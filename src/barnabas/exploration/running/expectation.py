@@ -74,7 +74,11 @@ def _has_outcome(history: History) -> bool:
 
 
 def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> list[History]:
-    """Attach to each fault-free history a second one of the same test, to show what varies by run."""
+    """Pair each history in `baselines` with the same test's history from a second fault-free run, `others`.
+
+    Return `baselines`, with each match stored in `repeats`. Comparing the two shows which values vary from
+    run to run, such as timestamps.
+    """
     unpaired = sorted(filter(_has_outcome, others), key=lambda history: history.events[0].time_ms)
     paired = {}
     for base in sorted(filter(_has_outcome, baselines), key=lambda history: history.events[0].time_ms):

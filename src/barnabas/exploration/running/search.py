@@ -1,8 +1,8 @@
 """Runs a test with each planned fault, and confirms each new bug with a second run before reporting it.
 
-Three shortcuts save time. Faults in the requests of different APIs share a run, and run separately only if
-that run shows a problem. Once a bug is confirmed, the faults that look for it are skipped. A rerun that goes
-idle is ended early if an earlier, complete run already had the same result.
+Three shortcuts save time. Faults in different Kafka APIs are injected in the same run, and are run separately
+only if that run shows a problem. Once a bug is confirmed, the other faults that are meant to expose it are
+skipped. And a run that goes idle is ended early if an earlier, complete run had the same result.
 """
 
 from __future__ import annotations
@@ -45,10 +45,16 @@ from barnabas.exploration.running.expectation import with_repeats, with_starved
 from barnabas.testing.kinds import REQUESTS, RestartWaiting
 
 IsCertain = Callable[[Sequence[History]], bool]
-"""A function that takes the histories of an idle run, and returns whether the run may be ended early."""
+"""A callback that says whether a test run that has gone idle may be ended early.
+
+It gets the events recorded so far, and returns True if they already decide the run's result.
+"""
 
 _SHARED_FAILURES_MAX: Final = 2
-"""Faults stop sharing runs once this many shared runs showed a problem that no single fault reproduced."""
+"""How many false alarms make the search stop injecting several faults in one run.
+
+A false alarm is a combined run that showed a problem which none of its faults caused when run alone.
+"""
 
 _OF_A_REPEAT: Final = (
     "duplicates",
@@ -65,14 +71,15 @@ _CHANCES_MAX: Final = 3
 _STAYED_AWAY_MS: Final = 5_000
 
 _REQUEST_RUNS_MIN: Final = 5
-"""The least number of runs reserved for faults in Kafka requests, such as a dropped response.
+"""The lowest limit on the number of runs for faults in Kafka requests, such as a dropped response.
 
-It is enough for every fault at the first request of each API.
+These faults get only a share of the budget of runs. This many runs are enough to try each of them at the
+first request of each API.
 """
 
 
 class _NotRepeatableError(Exception):
-    """The test fails without a fault. The argument is its output."""
+    """The test failed in a rerun without a fault, so it cannot be explored. The argument is its output."""
 
 
 def assess_outcome(
@@ -107,9 +114,10 @@ def _count(histories: Sequence[History], topic: str) -> int:
 
 
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
-    """Return keys for these violations. A second run confirms a violation if it gives the same key.
+    """Return a key for each violation, by which it is recognised when it recurs in a second run.
 
-    Labels that differ only by timing, such as `early_commit` and `lost`, share a key.
+    The key is normally the bug's label. Labels that differ only by timing, such as `early_commit` and `lost`,
+    share a key. So do the other violations that count only because the test failed.
     """
     return {
         OF_AN_EARLY_COMMIT
@@ -120,9 +128,11 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
 
 
 def _stopper(fault: Fault) -> str:
-    """Return a key for the kind of error that a fault shows to the application.
+    """Return a key that is equal for faults that show the application the same kind of error.
 
-    An application may stop permanently at one kind of error, and recover from another.
+    The search remembers by this key which errors make the application stop for good, so that later runs need
+    not wait for it to recover. The key is the API for a fault that clients retry. Otherwise it is the name of
+    the fault, or of the fault of which it is a variant.
     """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return (*api, *fault.spec.variant_of, fault.method)[0]
@@ -148,9 +158,9 @@ def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
 def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
     """Choose at most `budget` of the planned runs, keeping their order.
 
-    Faults in Kafka requests, such as a dropped response, must not crowd out other kinds, such as a crash. So
-    if other kinds are planned, their runs are first subtracted from the budget. Request faults get at most a
-    quarter of what is left, or `_REQUEST_RUNS_MIN` runs if that is more.
+    Faults in Kafka requests, such as a dropped response, are numerous, and must not displace other kinds,
+    such as a crash. So if other kinds are planned, their runs are subtracted from the budget first. Request
+    faults get at most a quarter of the rest, or `_REQUEST_RUNS_MIN` runs if that is more.
     """
     of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
     others = len(runs) - len(of_requests)
@@ -282,9 +292,10 @@ class _Search:
         return results
 
     def _judged(self, result: _Result) -> _Result:
-        """With `--explore-strict`, repeat a run that showed neither a bug nor correct behaviour.
+        """With `--explore-strict`, rerun a fault whose run was inconclusive, and return the new result.
 
-        A fault that hits every matching request is not retried, because it would end the same way.
+        Otherwise return `result`. A fault that hits every matching request is not run again, because its run
+        would end the same way.
         """
         clearance = result.clearance
         if (
@@ -299,11 +310,11 @@ class _Search:
         return self._attempt(result.fault)
 
     def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
-        """Run several faults in one run, and return the result of each that was triggered.
+        """Inject several faults in one run of the test, and return a result for each that was triggered.
 
-        Return None if the run differed at all from one without faults, because one fault may then have hidden
-        another's effect. For example, a redelivery repairs a loss, and a delay can make a test miss
-        duplicates.
+        Return None if the run differed in any way from a fault-free run. The faults must then be run
+        separately, because one may have hidden the effect of another. For example, a redelivery can repair a
+        loss, and a delay can make a test miss duplicates.
         """
         together = replace(faults[0], others=tuple(faults[1:]))
         outcome = self.run(together)
@@ -375,7 +386,10 @@ class _Search:
         return False
 
     def _is_established(self, fault: Fault, verdict: Verdict) -> bool:
-        """Whether a violation is already confirmed, and reported or accepted, so it needs no rerun."""
+        """Whether a violation needs no second run to confirm it.
+
+        That is so if the same bug was already confirmed, and is either reported or in the `accept` list.
+        """
         key = verdict.cause, verdict.subject
         is_reported = any(key == (one.cause, one.subject) for one in list(self.findings.verdicts.values()))
         return key in self.confirmed and (is_reported or bool(covering(self.accepted, fault, verdict)))
@@ -400,10 +414,10 @@ class _Search:
         return control
 
     def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
-        """Run the test with the fault a second time, and return the `verdicts` that recur.
+        """Run the test with the fault a second time, and return the violations in `verdicts` that recur.
 
-        The test is then run once more without the fault. A violation is dropped if it disappears when the
-        second run is compared with this new fault-free run.
+        If any do, the test is also run once more without the fault, and the second run is judged again with
+        that new run as its baseline. A violation that then disappears is dropped.
         """
         last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
         if not (again := _identities(verdicts) & _identities(found.verdicts)):

@@ -150,10 +150,11 @@ class Settling:
             stage.kafka.hooks.calls.is_recording = False
 
     def _ask_for_commit(self, rules: ExitStack) -> None:
-        """Rebalance a group that has done all its work, and whose last commit failed.
+        """Trigger a rebalance, to make a group retry its failed last offset commit once all its work is done.
 
-        KafkaJS repeats such a commit only with the next record, and so looks like a consumer that hangs. The
-        rebalance tells the two apart, because only a running consumer rejoins and commits.
+        KafkaJS retries a failed commit only when the next record arrives. Until then it has lag, and looks
+        like a consumer that hangs. A rebalance tells the two apart, because only a live consumer rejoins and
+        commits.
         """
         stage = self._stage
         steps = stage.of("delivered", "stored", "committed", "commit refused")
@@ -229,11 +230,11 @@ class Settling:
 
 
 def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
-    """Match the possible dead letters in one topic or table to the input records that they quote.
+    """Find out which input records (`originals`) the possible dead letters in one topic or table contain.
 
-    Return a copy of `place`, the event that names the topic or table. Its `records` are the input records
-    whose value or key appears in a dead letter. Its `count` is the number of dead letters that quote an input
-    record or may refer to one.
+    `place` is the event that names the topic or table. Return a copy of it with two fields set. `records`
+    lists the input records whose value or key appears in one of `letters`. `count` is the number of `letters`
+    that contain an input record or may refer to one.
     """
     records, count = list[tuple[str, str]](), 0
     for letter in letters:

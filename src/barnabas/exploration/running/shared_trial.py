@@ -1,9 +1,9 @@
-"""Extends `barnabas run` to the brokers that its command starts itself, called guests here.
+"""Lets `barnabas run` inject its fault into test brokers that its command starts itself (*guests*).
 
-`barnabas run` names a directory in an environment variable. Each `barnabas test-server` or Python test that
-the command starts reads the fault there, and appends its request counts and reports. It holds a shared lock
-until it is done, because a test server outlives its caller. The two sides may be different versions of
-Barnabas, so the file formats must not change.
+`barnabas run` passes the path of a directory in an environment variable. Each `barnabas test-server` or
+Python test that the command starts reads the fault from that directory, and appends its request counts and
+reports there. It holds a shared lock until it is done, because a test server can outlive the process that
+started it. The two sides may be different versions of Barnabas, so the file formats must not change.
 """
 
 from __future__ import annotations
@@ -214,7 +214,10 @@ class SharedTrial:
 
 @contextmanager
 def as_guest(kafka: KafkaBase) -> Iterator[None]:
-    """Make a started broker of this process part of the enclosing `barnabas run`, if there is one."""
+    """If this process runs under `barnabas run`, apply that run's fault to a broker during a `with` block.
+
+    The broker's request counts are reported back to `barnabas run`.
+    """
     if (shared := SharedTrial.join(leaves_group=False)) is None:
         yield
         return

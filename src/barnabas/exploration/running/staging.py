@@ -1,6 +1,7 @@
-"""The scripts of the faults that need more than a broker rule, because they signal the service or add input.
+"""Implements the faults that a broker cannot inject alone, such as killing the service or adding input.
 
-A script runs in the test's process. It injects the fault and records events, but judges nothing.
+Each has a `Script`, which runs in the test's process. A script injects the fault and records events, but does
+not judge the result.
 """
 
 from __future__ import annotations
@@ -43,9 +44,9 @@ _REVOKING_S: Final = 1
 _TRAFFIC_STEP: Final = 10
 _TRAFFIC_STEP_S: Final = 0.2
 _REBALANCE_COPIES_MAX: Final = 600
-"""The most extra input records sent while waiting for a rebalance.
+"""The most extra input records to send while waiting for a second service instance to cause a rebalance.
 
-Sending them takes twelve seconds, longer than any client's default heartbeat interval.
+Sending them takes twelve seconds, which is longer than any client's default heartbeat interval.
 """
 
 _REPLICA_START_S_MIN: Final = 5
@@ -85,11 +86,11 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
 def _lasting_refusal(
     stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
 ) -> Callable[[], None] | None:
-    """Return a function that ends a permanent rejection of Produce requests once the service gives up.
+    """Return a function that ends a fault which rejects all Produce requests, once the service gives up.
 
-    The service has given up when it has twice responded to a rejection by exiting or leaving its group. While
-    it only retries, the rejection continues, because the service may yet drop the record. Return None if the
-    fault is not a permanent one.
+    The service has given up once it has twice reacted to a rejection by exiting or leaving its group. As long
+    as it only retries, the fault stays, because the service may still drop the record. Return None if the
+    fault rejects only one request.
     """
 
     def has_stopped_twice() -> bool:
@@ -105,9 +106,11 @@ def _lasting_refusal(
 
 
 def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Callable[[], None] | None:
-    """Snapshot the service's tables while its database calls are delayed, and again after the delay.
+    """Return the background step of the `hold_calls` fault, which delays the service's database calls.
 
-    The second snapshot is taken before any further records are delivered.
+    The step snapshots the service's tables during the delay, ends the delay, and snapshots them again before
+    further records are delivered. That shows which rows the delayed calls wrote. Return None if no tables or
+    requests are being recorded.
     """
     if not stage.observers.is_recording:
         return None
@@ -206,7 +209,10 @@ class _Copies:
         return all(self._round() for _ in range(rounds))
 
     def _effects(self) -> dict[object, object]:
-        """Return the current rows of each table, and size of each topic, that the test's body wrote to."""
+        """Return the service's output so far: the rows of each table, and the record count of each topic.
+
+        Only the tables and topics that were written during the test's body are included.
+        """
         after, stored = self._stage.readings.after, Counter[object]()
         for batch in self._stage.of("stored"):
             stored[batch.topic] += batch.count
@@ -227,7 +233,10 @@ class _Copies:
         return has_settled
 
     def begin(self, detail: str, number: int) -> None:
-        """Record the start of the fault, which will write up to `number` copies of the test's input."""
+        """Record in the run's history that the fault starts, and will produce up to `number` input records.
+
+        `detail` describes those records for the report.
+        """
         for trace in self._showing():
             self._stage.note(trace)
         self._stage.note(Event(kind="fault", topic=self._topic, detail=f"{self._topic} with {detail}"))

@@ -126,7 +126,7 @@ class Trial:
             self._history.unlink()
 
     def keep_fault(self) -> None:
-        """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""
+        """Keep the fault active until `finish`, even if the test clears faults or restarts a broker."""
         if self._rule:
             mark_rule(self._rule, "is_kept")
 

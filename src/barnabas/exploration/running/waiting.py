@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from barnabas.testing.faults import Rule
 
 _FAULT_MS: Final = 6_000
-"""The longest time that a planned fault lasts after its first hit."""
+"""The longest time that a fault is expected to stay active after it first hits a request."""
 
 _PATIENCE_MS: Final = 16_000
 """How long a service with lag may show no progress once the fault is over."""
@@ -30,10 +30,13 @@ It exceeds the default auto.commit.interval.ms.
 """
 
 LATE_EFFECT_MS: Final = 6_000
-"""How long to wait for missing output once there is no lag, as when a worker reads an inbox table."""
+"""How long to wait for missing output after the service's consumer lag has reached zero.
+
+Output can come that late if, for example, the consumer fills an inbox table that a worker processes.
+"""
 
 SHORT_WAIT_MS: Final = 600
-"""How long to wait once there is no lag, if no output is known to be missing."""
+"""How long to wait after the service's consumer lag reaches zero, if no output seems to be missing."""
 
 _WAIT_S_MAX: Final = 25
 _POLL_S: Final = 0.05
@@ -44,13 +47,15 @@ Zero lag is not enough, because a service may commit before it writes its last o
 """
 
 _ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
-"""How long after each of these requests a member may still be waiting for its partitions."""
+"""How long after a JoinGroup or SyncGroup request a consumer counts as still waiting for its partitions."""
 
 _READING_MS: Final = 500
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 3_000
-"""A consumer without a group counts as stuck for this long after it has repeatedly
-received the same records.
+"""How long the service counts as stuck after the latest sign that it is in a loop.
+
+The signs are a consumer without a group that keeps fetching the same records, and a process that keeps
+exiting.
 """
 
 
@@ -199,8 +204,8 @@ class Waiting:
     def _read(self) -> None:
         """Snapshot the service's database tables, and count a change since the last snapshot as progress.
 
-        Sometimes the comparison is not enough: there is no usable earlier snapshot, or a fault has added a
-        backlog of input. The service's latest database or HTTP call then counts as progress too.
+        The service's latest database or HTTP call also counts as progress in two cases: if there is no usable
+        earlier snapshot, or if a fault has added a backlog of input.
         """
         previous = self._stage.readings.final
         self._stage.observers.read("after")
