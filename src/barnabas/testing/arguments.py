@@ -91,7 +91,10 @@ def fields(name: str, value: object, known: Collection[str]) -> dict[str, Any]:
 
 
 def configs(name: str, value: object) -> dict[str, Any]:
-    """Flatten nested config keys with dots, because TOML splits an unquoted key at each dot."""
+    """Validate a dict of Kafka configs, and flatten nested dicts, so `{"a": {"b": 1}}` becomes `{"a.b": 1}`.
+
+    TOML produces such nesting from an unquoted key like `retention.ms`.
+    """
     found: dict[str, Any] = {}
     for key, entry in pairs(name, value):
         if isinstance(entry, Mapping):

@@ -4,10 +4,10 @@ The calls are reported by a TCP proxy, or by a test library that wraps the servi
 size and a short hash of each request are kept.
 
 An exploration aims faults only at *work* calls, which the service makes to process its input. All others,
-such as health checks, are *background* calls. To tell them apart, the requests made before the first Kafka
-record is delivered are remembered. After that delivery, a call is work if its request is not among them, or
-if it directly follows such a call on its connection, as a COMMIT does. For a service that reads no topic, the
-first occurrence of each request counts as new.
+such as health checks, are *background* calls. To tell them apart, this module remembers the requests that the
+service makes before it receives its first Kafka record. A later call is work if its request is not one of
+those. It is also work if it directly follows a call with a new request on the same connection, as a COMMIT
+does. If the service reads no topic, each request counts as new the first time that it is made.
 
 A call does not prove that anything was stored. Only reading the database does.
 """
@@ -34,7 +34,10 @@ if TYPE_CHECKING:
 _KEPT_MAX: Final = 10_000
 _LOGIN_CALLS_MAX: Final = 6
 _KILL_WAIT_S: Final = 1
-"""How long a call is kept open while the service is killed, so that it never sees the connection close."""
+"""How long a proxied call stays open after a fault sends SIGKILL to the service.
+
+The service must die before the connection closes, or it could react to the error.
+"""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -242,8 +245,9 @@ class Calls:
             sleep(_KILL_WAIT_S)
 
     def forget(self, call: Call) -> None:
-        """Discard a request that never got a response, such as a protocol's message to
-        close the connection.
+        """Stop tracking a database or HTTP call whose connection closed before any response came.
+
+        An example is the last message of a database client, which only announces that it is disconnecting.
         """
         with self._changed:
             self._in_flight.pop(call.id, None)

@@ -83,7 +83,10 @@ def _clear_configs(client: Cluster, min_isr: str | None) -> None:
 
 
 def _abort_transactions(client: Cluster) -> list[str]:
-    """Fence the producers of open transactions; return a message for each unfinished transaction."""
+    """Abort the open transactions by fencing their producers.
+
+    Return a description of each transaction that was unfinished when the call began.
+    """
     unfinished = transactions.list_transactions(client, ["Ongoing", "PrepareCommit", "PrepareAbort"])
     for one in unfinished:
         if one.state == "Ongoing":

@@ -51,10 +51,9 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 
 
 def _methods(name: str) -> set[str]:
-    """Return the JSON-RPC method names among which to look up `name`.
+    """Return the names of the test server's JSON-RPC methods, for looking up the method `name`.
 
-    Listing the `schemas.*` methods needs a slow import. So they are left out if `name` is one of the other
-    methods.
+    Listing the `schemas.*` methods needs a slow import, so they are left out if `name` is found without them.
     """
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")
@@ -89,9 +88,10 @@ def _from_json(name: str, value: object) -> Any:
 
 
 def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
-    """Read a property, or call a method with `params`.
+    """Call the Python method `member` with the JSON-RPC `params`, or return `member` if it is a plain value.
 
-    A parameter with the name of the method's `*args` is unpacked into them.
+    If the method takes `*values`, for example, the list in the parameter `values` is passed as those
+    arguments.
     """
     method = member if callable(member) else lambda: member
     signature, positional = inspect.signature(method), []
@@ -238,7 +238,11 @@ class Control:
         return _invoke(method, getattr(self._explorations, method.removeprefix("explore.")), params)
 
     def finish(self) -> None:
-        """Report the open brokers' request counts and fault hits to `barnabas run`. Call before exiting."""
+        """Before the test server exits, cancel any exploration and report on the brokers that are still open.
+
+        If the server runs under `barnabas run`, that gets each broker's request counts and whether the fault
+        hit.
+        """
         if self._explorations:
             self._explorations.cancel()
         if self._trial:

@@ -34,18 +34,22 @@ POLLING: Final = (
     "StreamsGroupHeartbeat",
     "FindCoordinator",
 )
-"""The APIs that clients send in a loop.
+"""The APIs that clients call in a loop, such as Fetch and Heartbeat.
 
-Their number depends on timing, so only the first request is recorded and gets faults.
+The number of these requests depends on timing. So only the first for each API and group is recorded, and
+exploration aims faults only at the first request of the API.
 """
 
 HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
 
 STREAMS_ASSIGNOR: Final = "stream"
-"""The assignor that a join event records for Kafka Streams. Other members are recorded as `consumer`."""
+"""The `assignor` of a `joined` event for a Kafka Streams member. For any other member it is `consumer`."""
 
 OLD_TIMESTAMPS: Final = "old timestamps"
-"""The `detail` of a stored batch with timestamps so old that its producer's state may expire at any time."""
+"""The `detail` of a `stored` event whose batch has timestamps older than the producer id expiration.
+
+A broker may expire that producer's state at any time, and then cannot recognise a retry as a duplicate.
+"""
 
 
 _OF_REQUEST: Final = {"api": "detail", "broker": "partition", "sequence": "offset"}
@@ -60,7 +64,11 @@ _RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
     "software": {"library": "detail"},
     "transaction": {"ending": "detail"},
 }
-"""For each kind of event, maps a field to the name that it has in the history file and the released API."""
+"""For each kind of event, maps an attribute of `Event` to the field that stores it in the history file.
+
+For example, the `error` of a `refused` event is stored as `detail`. The stored names are those that released
+versions of Barnabas use.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""The response side of a fault rule: records a response, and changes, delays or drops it."""
+"""Applies a fault to a broker's response: changes, delays or drops it, and records it in the history."""
 
 from __future__ import annotations
 
@@ -24,12 +24,18 @@ if TYPE_CHECKING:
 
 _COPIED_BYTES_MAX: Final = 16 * 1024
 INSPECTED_BYTES_MAX: Final = 256 * 1024
-"""The size above which a message other than a fetch is not inspected, since that would stall the broker."""
+"""The largest request or response that a test broker decodes only in order to inspect it.
+
+Decoding a larger one would stall the broker. Produce, Fetch and ShareFetch are exempt from the limit.
+"""
 
 RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 DROPPED: Final = "dropped by a fault rule"
 _WITHHELD_DELAY_MS: Final = 50
-"""Delays a Fetch response whose records were withheld, because the consumer would fetch again at once."""
+"""How long a Fetch response is delayed after a fault removed records from it.
+
+Without a delay, the consumer would fetch in a busy loop.
+"""
 
 
 def _joined(parts: Sequence[Part]) -> bytes:
@@ -51,12 +57,12 @@ def topic_list(message: messages.Message | None) -> str | None:
 
 
 class FaultContext(RequestContext):
-    """A request context that applies a fault rule to the response.
+    """The context through which a handler responds to a request. It applies a fault rule to the response.
 
     Args:
         failed: when a fault fails only some topics of a request, the error response for those topics. The
             other topics are handled normally, and the two responses are merged.
-        completion: records the response in the history.
+        completion: a callback that records the response in the test run's history.
 
     Attributes:
         delay_ms: how late the response is sent.

@@ -67,7 +67,10 @@ class CallMatch(TypedDict, total=False):
 
 
 def widen_existing(client: Cluster, topic: str, count: int) -> dict[str, int]:
-    """Apply an `add_partitions` rule to the topics that already exist, and return their partition counts."""
+    """Add `count` partitions to each existing topic that matches `topic`, for the `add_partitions` fault.
+
+    Return the new partition count of each of those topics.
+    """
     totals = {
         one.name: len(one.partitions) + count
         for one in client.topics()

@@ -1,8 +1,9 @@
-"""A process that imports the broker once, and forks a process for each test broker.
+"""A process that imports the broker's code once, and then forks a process for each test broker.
 
-That gives real `kill -9`, a startup of milliseconds, and no effect on the test's process. The test process
-passes one socket per node. When it closes its own socket or dies, the server kills its nodes and removes
-their files.
+A test broker thus starts in milliseconds, can be killed with a real `kill -9`, and does not affect the test's
+process. The test process passes one socket to this server for each broker or controller. When the test
+process closes its own socket to the server, or dies, the server kills those processes and removes their
+files.
 """
 
 import json

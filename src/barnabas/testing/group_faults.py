@@ -20,27 +20,36 @@ if TYPE_CHECKING:
 _ANY_GROUP: Final = ""
 _MEMBERS_MAX: Final = 10_000
 _WITHHELD_MS_MAX: Final = 10_000
-"""The longest time for which records are withheld, in case the group never sends a heartbeat.
+"""The longest time for which a fault withholds records from a consumer while it waits for a rebalance.
 
-It is far above the default heartbeat.interval.ms.
+The rebalance starts at a heartbeat, and the group may never send one. The limit is far above the default
+heartbeat.interval.ms.
 """
 
 _ELSEWHERE_WITHHELD_MS: Final = 4_000
-"""How long a broker that is not the coordinator withholds records.
+"""How long a broker other than the group's coordinator withholds records while a fault awaits a rebalance.
 
-It sees no heartbeats, so it waits for one default heartbeat interval.
+Such a broker cannot see the heartbeat that starts the rebalance, so it waits a little longer than the default
+heartbeat interval.
 """
 
 _WORKING_MS: Final = 1_000
-"""How long a consumer may work on its records without committing before its partitions are taken."""
+"""How long a fault waits for a consumer to commit the records it received, before interrupting it anyway.
+
+The consumer is then interrupted at its next heartbeat, for example by losing its partitions.
+"""
 
 _KILLED_WORKING_MS: Final = 6_000
-"""As `_WORKING_MS`, for a consumer that will be killed. It exceeds the default auto.commit.interval.ms."""
+"""How long a fault waits for a consumer to commit the records it received, before killing its process.
+
+It exceeds the default auto.commit.interval.ms, so that an automatic commit comes first.
+"""
 
 _UNSEEN_WORKING_MS: Final = 7_000
-"""How long a fault waits for a consumer's automatic commit, on a coordinator that does not serve its fetches.
+"""How long a fault waits for a consumer's commit, on a group coordinator that has sent it no records.
 
-Only that commit shows the coordinator that records were delivered.
+The consumer may be fetching from another broker, so only a commit shows the coordinator that it has received
+records. The time exceeds the default auto.commit.interval.ms.
 """
 
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -52,13 +61,14 @@ def is_joining_or_leaving(key: int, request: Any) -> bool:
 
 
 class Replacements:
-    """Tracks the group members that a fault treats as having lost their partitions.
+    """Tracks the group members that a fault has made lose their partitions.
 
-    Their commits and heartbeats fail until they rejoin.
+    The broker fails their commits and heartbeats until they rejoin.
 
-    Some faults need the member to read its records again, and a rejoin does not guarantee that: after a
-    refused commit, franz-go rejoins but keeps its position. Such a member is tracked until it has also
-    fetched its committed offsets, or until it rejoins after a failed heartbeat.
+    Some faults also need the member to read its records again, which a rejoin does not guarantee. For
+    example, franz-go rejoins after a refused commit, but keeps its position. With such a fault, the failures
+    continue until the member has also fetched its committed offsets, or has rejoined after a failed
+    heartbeat.
     """
 
     def __init__(self) -> None:
@@ -76,9 +86,9 @@ class Replacements:
         keep(self._members, member, rule, _MEMBERS_MAX)
 
     def rule_for(self, key: int, request: Any) -> FaultRule | None:
-        """Return the fault rule that took the partitions of a request's sender, if there is one.
+        """If a fault has taken the partitions of the member that sent a request, return the fault's rule.
 
-        A request that completes a member's rejoin ends the fault for that member.
+        If the request completes the member's rejoin, stop tracking the member and return None.
         """
         if key == ApiKey.OFFSET_FETCH:
             for member, has_joined in list(self._to_rewind.items()):
@@ -120,7 +130,7 @@ class Replacements:
 
 
 class ServiceMembers:
-    """The group members that belong to the service under test, each with its latest connection."""
+    """Tracks the group members of the service under test, to find those whose connection has closed."""
 
     def __init__(self) -> None:
         self._connections: dict[tuple[str, str], ClientConnection] = {}
@@ -141,8 +151,8 @@ class Withholding:
     """Lets consumers fetch `rule.count` records of a topic, and removes the rest from Fetch responses.
 
     Attributes:
-        is_over: once True, all records are delivered again.
-        limit_ms: how long after the last allowed record `is_over` becomes True by itself.
+        is_over: the withholding has ended, so consumers get all records.
+        limit_ms: the withholding ends by itself this long after the last allowed record was delivered.
         last_key: the key of the last record that was let through.
     """
 
@@ -200,10 +210,10 @@ class BatchCut(Withholding):
         return self._cut_ms is not None
 
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
-        """Advance the fault's state with a request, and return whether the fault must act on that request.
+        """Return whether the fault must act on a request, and update the fault's state from that request.
 
-        It acts on each Fetch while records are withheld, and on the one request, usually a heartbeat, that is
-        failed to trigger the rebalance.
+        The fault acts on each Fetch for as long as it withholds records. It also acts on one group request,
+        usually a heartbeat, which it fails in order to trigger the rebalance.
         """
         if self.is_over or key == ApiKey.FETCH:
             return not self.is_over
@@ -297,9 +307,9 @@ class Replay(BatchCut):
         )
 
     def interrupts_output(self) -> bool:
-        """Return whether to interrupt the service under test at the Produce request that it has just sent.
+        """Return whether the fault should interrupt the service at the Produce request that it just sent.
 
-        This is True at most once, for the first Produce request after the service received records, and then
+        This is True at most once, for the first Produce request after the service received records. That
         counts as a hit of the fault rule.
         """
         if self.is_over or self._rebalanced is not None or not self._has_delivered:

@@ -1,6 +1,7 @@
-"""The hooks with which a tool that reruns tests records a test broker, and controls its services.
+"""The hooks through which exploration records a test broker's events and controls the service under test.
 
-They are separate from the API for tests, because the test server exposes all of that API to other languages.
+They are kept apart from the public API for tests, because the test server exposes all of that API to other
+languages.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ if TYPE_CHECKING:
 
 
 class Recording(Protocol):
-    """The callbacks through which an exploration follows a running test.
+    """The callbacks through which a test broker notifies an exploration of the test's progress.
 
-    `read_early` is called when `wait_for_records` or `wait_until_consumed` succeeds. `settle` is called when
-    the test's body ends.
+    `read_early` is called when `wait_for_records` or `wait_until_consumed` succeeds, to snapshot the
+    service's tables. `settle` is called when the test's body ends, to wait for the service to finish.
     """
 
     def read_early(self) -> None: ...
@@ -68,7 +69,10 @@ class Hooks:
         return list(self._kafka._nodes)
 
     def client(self) -> Cluster:
-        """Return a client that gets no faults, and fails if no broker is running."""
+        """Return a Kafka client whose requests are exempt from faults.
+
+        If no broker is running, it fails at once instead of waiting for one.
+        """
         return self._kafka._client(outlasts_outage=False)
 
     def write(self, topic: str, records: list[Record]) -> None:
@@ -87,7 +91,7 @@ class Hooks:
         return [service for service in self.services if not service._is_stopped.is_set()]
 
     def signal_services(self, *, is_kill: bool) -> None:
-        """Send SIGKILL or SIGTERM to each service, which is then started again."""
+        """Send SIGKILL (if `is_kill`) or SIGTERM to each service under test. Each is then started again."""
         for service in list(self.services):
             service._interrupt(is_kill=is_kill)
 

@@ -96,7 +96,7 @@ class FaultBroker(Broker):
 
     @property
     def recent(self) -> RecentTraffic:
-        """The traffic recorded for failure reports."""
+        """The clients' recent errors, fetch offsets and other activity, for a failed test's report."""
         return self._dispatcher.recent
 
     def resume_trial(
@@ -105,7 +105,10 @@ class FaultBroker(Broker):
         requests: Mapping[str, int],
         history: Mapping[str, Any] | None = None,
     ) -> None:
-        """Before startup, restore the fault rules, request counts and recording of the previous process."""
+        """Restore the fault rules, request counts and event recording that the broker had before a restart.
+
+        Call this before the broker starts.
+        """
         self._dispatcher.resume_trial(rules, requests)
         self._dispatcher.record(history)
 
@@ -118,7 +121,10 @@ class FaultBroker(Broker):
             self.stop()
 
     def successor(self) -> FaultBroker | None:
-        """After `run`, return a broker with the same rules and clock if a rule asked for a restart."""
+        """Return the broker to run next if a fault stopped this one in order to restart it, or else None.
+
+        Call this after `run` returns. The new broker has the same fault rules and clock.
+        """
         if not self._is_restarting:
             return None
         assert isinstance(self._given_clock, ShiftedClock)
@@ -169,8 +175,9 @@ class Incoming:
 
     @cached_property
     def end_offsets(self) -> dict[tuple[str, int], int]:
-        """Return the offset after the records that a request would store or commit, for each existing
-        partition.
+        """Return the offset that each partition would reach if this Produce or offset commit succeeded.
+
+        That is the new log end offset, or the committed offset. Unknown partitions are left out.
         """
         found, image = {}, self.services.image
         if self.key != ApiKey.PRODUCE:
@@ -600,7 +607,11 @@ class FaultDispatcher(Dispatcher):
             context.respond(failed)
 
     def _failed_fetch(self, incoming: Incoming, rule: FaultRule) -> messages.FetchResponse:
-        """Close the fetch session; return a response with the rule's error per partition and no records."""
+        """Build the response for a Fetch that a fault fails, and close the request's fetch session.
+
+        The response has no records. Each partition of a matching topic has the fault's error. A fetch session
+        error is instead returned for the whole request, and leaves the session open.
+        """
         services, response, error = self.services, messages.FetchResponse(), rule.errors[ApiKey.FETCH]
         if "FETCH_SESSION" in error.name:
             return messages.FetchResponse(error_code=error)

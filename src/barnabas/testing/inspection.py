@@ -22,7 +22,7 @@ from barnabas.testing.traffic import Used as Used  # noqa: PLC0414
 
 _LINES_MAX: Final = 30
 _PARTITIONS_MAX: Final = 8
-"""Partitions shown per topic, so that one topic does not fill its section."""
+"""The most partitions that a failure report shows for one topic, so that other topics have room too."""
 
 _STRICT_ADVICE: Final = (
     "Barnabas was more lenient than Apache Kafka in these cases. If the test relies on Kafka's behaviour, "
@@ -31,7 +31,7 @@ _STRICT_ADVICE: Final = (
 
 Offsets = Mapping[tuple[str, int], int]
 _Verdicts = dict[tuple[str | None, str | None, int | None], Diagnosis]
-"""The diagnosis of each consumer's group, by client id, topic and partition."""
+"""Maps a consumer's (client id, topic, partition) to the diagnosis of why its group is stuck or behind."""
 
 
 def missing_topic(name: str, client: Cluster) -> str | None:
@@ -64,10 +64,10 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """Return a share group's start offsets.
+    """Return how far a share group has consumed each partition, which is normally its start offset.
 
-    A start offset can trail the acknowledgements, so the log end offset is returned for a partition without
-    lag.
+    The start offset can lag behind the acknowledgements. So for a partition without lag, the log end offset
+    is returned instead.
     """
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
@@ -91,7 +91,8 @@ def _group(client: Cluster, name: str) -> tuple[groups.GroupInfo, Offsets, list[
 def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | None:
     """Describe why a group has not consumed all records, or return None if it has.
 
-    Lag is not used, because it also counts markers and aborted records.
+    This looks for a record at or after the group's offsets. Lag would mislead, because it also counts
+    transaction markers and aborted records.
     """
     try:
         _, offsets, own_topics = _group(client, group)
@@ -111,9 +112,10 @@ def _collector(client: Cluster, nodes: Sequence[Node]) -> Collector:
 
 
 def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Collection[str]) -> str | None:
-    """Describe why a group would miss a record that is written now, or return None if it would not.
+    """Describe why a group might miss a record that is produced now, or return None if it is ready.
 
-    A member that starts at the end of the log has a fixed position only once it has fetched.
+    With auto.offset.reset=latest, being assigned a partition is not enough. The consumer's position is known
+    to be fixed only once it has fetched, or if the group has a committed offset.
     """
     try:
         info = groups.describe_group(client, group)
@@ -282,7 +284,9 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Return the error that a consumer's last fetch got, or else explain why it is at its current offset.
+    """Explain a consumer's position in a partition, for a failure report.
+
+    Return the error that its last fetch got or, without one, a text such as "it has fetched every record".
 
     Args:
         fetch: what the broker recorded about the consumer's fetches of one partition.

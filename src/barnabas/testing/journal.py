@@ -19,7 +19,7 @@ class Tail:
         self._path, self._position = path, 0
 
     def read(self) -> list[Event]:
-        """Return the events that were completed since the last call."""
+        """Return the events appended since the last call. A partly written line is left for later."""
         try:
             with self._path.open("rb") as file:
                 file.seek(self._position)

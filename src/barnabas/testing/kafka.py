@@ -347,7 +347,7 @@ class KafkaBase:
         return self.start()
 
     def __exit__(self, *raised: object) -> None:
-        """Close, after adding the report as a note to an exception that ends the block."""
+        """Close the brokers. If an exception ended the block, first attach `report` to it as a note."""
         with closing(self), suppress(OSError):  # `shutdown` has removed its files
             for error in raised:
                 if isinstance(error, Exception) and self._nodes and self._owner == os.getpid():
@@ -823,7 +823,11 @@ class KafkaBase:
         return text
 
     def clear_report(self) -> None:
-        """Make `report` omit past events and list topics used from now on first. Call it between tests."""
+        """Start a fresh `report`. Call this between tests that share a broker.
+
+        The next report omits earlier errors, and lists the topics that are used from now on before the
+        others.
+        """
         self._used.clear()
         for node in self.brokers:
             node._clear_report()
@@ -929,7 +933,10 @@ class KafkaCluster(KafkaBase):
         return "\n".join(f"--- {name} ---\n{text}" for name, text in logs)
 
     def _wait_for_metadata(self, *changed: Node) -> None:
-        """Fence the stopped brokers in `changed`, and wait until all running brokers see the change."""
+        """Wait until all running brokers know that the brokers in `changed` have started or stopped.
+
+        The stopped ones are fenced first, so that the wait does not last until their sessions expire.
+        """
         assert self._controller._process is not None
         for node in changed:
             if not node.is_running:

@@ -35,18 +35,20 @@ REQUESTS: Final = "requests"
 """The name under which exploration groups the faults that clients retry, such as a dropped response."""
 
 _FIRST_REFUSAL_MS: Final = 200
-"""How long the first refusal of a Produce request is delayed.
+"""How long a fault that rejects Produce requests, such as `refuse_output`, delays its first error.
 
-A service that does not wait for its sends then always commits first, so every run reports the same bug.
+A service that does not wait for its sends then always commits its offsets before the error arrives. So every
+run reports the same bug, whatever the timing.
 """
 
 _STOPPING_MS: Final = 1_000
 """How long a request or database call is kept in flight after the service was sent SIGTERM or SIGKILL."""
 
 _ALONE_MS_MAX: Final = 5_000
-"""The longest time for which the `refuse_alone` fault withholds input records.
+"""The longest time for which the `refuse_alone` fault withholds input records from the service.
 
-It is reached if the service waits for more records, or if another broker of the cluster refuses the output.
+Normally the withholding ends when this broker refuses the service's output. That never happens if the service
+waits for more input first, or if its output goes to another broker of the cluster.
 """
 
 _DELIVER_ONE_MS_MAX: Final = 30_000
@@ -728,10 +730,13 @@ ACTIONS: Final = _by_action(
     AddAborted, AddTombstones, AddPoison, AddGaps, AddPartitions,
     Delay, Throttle, DiskFull,
 )  # fmt: skip
-"""The faults that a broker injects, by the name of their method."""
+"""The classes of the faults that a broker injects, by the name of the `Faults` method that installs each."""
 
 METHODS: Final = ACTIONS | _by_action(HoldCalls, FailCall, FailCalls, DropCallResponse)
-"""The faults that a test can set."""
+"""The classes of the faults that a test can install, by the name of their `Faults` method.
+
+These are the broker's faults, and those in database and HTTP calls.
+"""
 
 ALL_KINDS: Final = METHODS | _by_action(
     Crash, CrashAtCall, CrashAtOutput, Deploy, DeployAtCall, RestartWaiting, RebalanceHeld, Backlog,

@@ -37,8 +37,9 @@ _ADMIN_APIS: Final = (
     ApiKey.ALTER_PARTITION_REASSIGNMENTS,
 )
 _PENDING_MAX: Final = 64
-"""The most requests tracked per connection, since a dropped request or one with acks=0
-never gets a response.
+"""The most requests per connection that are remembered until their response can be checked.
+
+A limit is needed because a dropped request, or one with acks=0, never gets a response.
 """
 
 

@@ -4,7 +4,10 @@ import re
 from typing import Final
 
 DECLARED_SERVICE: Final = "@service"
-"""The value of a fault's `only` filter that matches every request from the service that `service` started."""
+"""A special value for a fault's `only` filter, which selects all requests from the service under test.
+
+That service is the process that the test started with `KafkaBroker.service`.
+"""
 
 _RANDOM_PART: Final = re.compile(
     r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|(?=[a-f]*\d)[0-9a-f]{6,}|\d{5}(?![0-9a-f])"

@@ -28,9 +28,9 @@ from barnabas.web.metrics_process import MetricsError, MetricsProcess
 from barnabas.web.startup import start_web
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
-"""Matches the application's environment variables, which are hidden from brokers.
+"""Matches the environment variables, such as `KAFKA_*`, that a test broker must not read as its settings.
 
-Config providers may read the other variables.
+They are meant for the application under test. Other variables stay visible, for config providers.
 """
 
 _PRELOADED_PACKAGES: Final = ("handlers", "controller", "server", "coordinator", "cluster", "admin_socket")
@@ -51,7 +51,10 @@ def preload() -> Iterator[object]:
 
 
 def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
-    """Run the test process's commands: "stop", or a broker id to fence. Exit when the channel closes."""
+    """Carry out the commands that the test process sends, and exit this process when the channel closes.
+
+    The command "stop" shuts this node down. A broker id makes the controller fence that broker.
+    """
     with suppress(OSError):
         for message in map(json.loads, channel):
             if message == "stop":

@@ -70,8 +70,9 @@ _ADVICE: Final = {
 RESERVED: Final = frozenset(_ADVICE)
 RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
 _ACCESS_KEYS: Final = ("authorizer.class.name", "super.users")
-"""The access control settings, which are adjusted at startup so that the internal
-listener keeps its access.
+"""The access control settings, which a test can give only at startup and not in a restart.
+
+They are adjusted at startup, so that the listener for replication and test helpers keeps its access.
 """
 
 
@@ -176,7 +177,10 @@ class Security:
     def prepare(
         self, directory: Path, passwords: Mapping[str, str] | None = None, *hosts: str
     ) -> dict[str, object]:
-        """Return the broker's security settings. For TLS, write certificates that also cover `hosts`."""
+        """Return the broker settings for the client listener's TLS and SASL.
+
+        For TLS, first write certificates to `directory`. The broker's is valid for localhost and for `hosts`.
+        """
         config: dict[str, object] = {}
         if self.protocol.endswith("SSL"):
             try:
@@ -207,7 +211,7 @@ class Security:
     def client_config(
         self, servers: str, *, librdkafka: bool, username: str = USERNAME, password: str = PASSWORD
     ) -> dict[str, Any]:
-        """Return a client's settings, by the names of librdkafka or of kafka-python."""
+        """Return a client's connection settings, under librdkafka's or kafka-python's names for them."""
         files = self.client_files
         rows = (
             ("bootstrap.servers", "bootstrap_servers", servers),

@@ -44,7 +44,10 @@ def batch_of(record: Record) -> bytes:
 
 
 def transaction(records: Sequence[Record], ending: ControlType, now_ms: int) -> list[bytes]:
-    """Return a new producer's transaction: a batch with the records, if there are any, and its marker."""
+    """Build the batches of a complete transaction from a new producer id.
+
+    They are a batch with `records`, if there are any, and the commit or abort marker that `ending` names.
+    """
     producer_id = 2**62 + secrets.randbits(60)  # far above those that the controller hands out
     builder = BatchBuilder(producer_id=producer_id, producer_epoch=0, base_sequence=0, is_transactional=True)
     marker = build_end_txn_batch(

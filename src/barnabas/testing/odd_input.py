@@ -1,8 +1,8 @@
 """The faults that put unusual input into a topic, such as tombstones, or give it extra partitions.
 
-A produced batch is split in two, and the unusual records are appended before each half. The second half stays
-in the request, so that the ordinary handler responds. Each unusual record copies the key and headers of the
-record that follows it.
+A produced batch is split in two, and unusual records are inserted before each half. This module appends
+everything up to the second half. That half stays in the Produce request, so that the ordinary handler appends
+it and responds. Each unusual record copies the key and headers of the record that follows it.
 """
 
 from __future__ import annotations

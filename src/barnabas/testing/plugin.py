@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
 
 TRIAL_VARIABLE: Final = "BARNABAS_TRIAL_DIR"
-"""The environment variable for the directory in which `barnabas run` passes a fault to its command."""
+"""The environment variable that names the directory through which `barnabas run` passes a fault.
+
+The test brokers that its command starts read the fault from there.
+"""
 
 
 class EnclosingRun(Protocol):

@@ -1,4 +1,7 @@
-"""The test process's side of the fork server: starts, signals and waits for node processes."""
+"""Starts, signals and waits for the processes of test brokers and controllers.
+
+This module runs in the test's process. It asks the fork server (`fork_server`) to create those processes.
+"""
 
 from __future__ import annotations
 
@@ -92,7 +95,10 @@ def _socket_pair() -> tuple[socket.socket, socket.socket]:
 
 
 def _receive(channel: socket.socket) -> Any:
-    """Read one message, or raise StartupError. The peer sends at most one per request."""
+    """Read one JSON message from the fork server or a broker process. Raise StartupError if it is an error.
+
+    The peer sends at most one message per request, so buffered reading cannot consume a later one.
+    """
     line = b""
     with channel.makefile("rb") as reader, suppress(ConnectionError):
         line = reader.readline()

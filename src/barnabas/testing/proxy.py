@@ -1,7 +1,8 @@
 """A TCP proxy between a service and its database or another server, with faults that work for any protocol.
 
-A call is bytes from the client followed by bytes from the server. The proxy runs on threads of the test's
-process, so it outlasts the restarts of a broker. It copies the traffic to `Proxy.requests`.
+The proxy treats bytes from the client, followed by bytes from the server, as one *call*. It runs on threads
+of the test's process, so broker restarts do not affect it. A copy of the traffic goes to `Proxy.requests`,
+which collects the HTTP requests in it.
 """
 
 from __future__ import annotations

@@ -116,7 +116,11 @@ def _fault_plugin(given: Any) -> object:
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
-    """Merge the fixture's parameter and the test's markers. The closest wins; `config` is merged by key."""
+    """Return a broker fixture's arguments, merged from its indirect parameter and the `barnabas` markers.
+
+    The parameter wins over markers, and a function's marker over that of its class or module. The `config`
+    dicts are merged key by key.
+    """
     options: dict[str, Any] = {"config": {}, **_parameter(request)}
     for marker in request.node.iter_markers("barnabas"):
         if marker.args:
@@ -201,9 +205,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-    """Make a fixture's teardown stop the services and proxies that it started.
+    """Stop the services and proxies that a fixture started when that fixture is torn down.
 
-    They then stop before the fixtures that they depend on, such as a database.
+    A service thus stops before the teardown of the fixtures that it depends on, such as a database.
     """
     earlier = _unowned(request.config)
     yield

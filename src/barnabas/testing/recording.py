@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from barnabas.protocol.records import Record
 
 _EVENTS_MAX: Final = 100_000
-"""The most events that one broker process records: about 15 MB, which takes a second or two to judge."""
+"""The most events that one broker process records. That is about 15 MB, or a second or two of checking."""
 
 _BYTES_MAX: Final = 32 * 1024 * 1024
 """The size limit of a history file. A limit on the number of events is not enough, as names can be long."""
@@ -48,9 +48,10 @@ _NEWER_FIELDS: Final = ("records", "producer")
 _PRODUCER_EXPIRATION_MS: Final = 86_400_000
 
 Completion = Callable[[Any], None]
-"""A callback that records a response.
+"""A callback that writes a request's events to the history once the response is known.
 
-It gets None if the request needs no response, or the reason if the response is dropped.
+Its argument is the response. It is None instead if the request needs no response, or the reason if the
+response was dropped.
 """
 
 
@@ -257,7 +258,10 @@ class Recorder:
     def _note_seeks(
         self, services: Services, client: str, connection: ClientConnection, request: Any
     ) -> None:
-        """Record an event for each fetch offset that is not where its connection left off."""
+        """Record a `sought` event for each partition in which a Fetch request shows that the consumer seeked.
+
+        That is so if the fetch offset is not where this connection's earlier fetches left off.
+        """
         for topic in request.topics:
             name = topic_of(topic, services.image)
             for one in topic.partitions:

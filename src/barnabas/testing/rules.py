@@ -1,4 +1,7 @@
-"""Fault rules: what they match and when they fire. The broker validates them, whoever sent them."""
+"""Fault rules: which requests a fault matches, and when it is injected.
+
+A rule is validated in the broker, so the same checks apply to every client that can install one.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ if TYPE_CHECKING:
     from barnabas.testing.injection import Incoming
 
 INPUT_ACTIONS: Final = tuple(action for action, kind in ACTIONS.items() if kind.changes_input)
-"""The faults that change a topic's input, and so also apply to the test's helper methods."""
+"""The names of the faults that add records, offset gaps or partitions to a topic.
+
+Unlike other faults, they also apply to records that a test writes with a helper method such as `produce`.
+"""
 
 
 def check_number(name: str, value: object, low: float, high: float = 2**31, *, whole: bool = False) -> None:
@@ -167,7 +173,7 @@ class FaultRule:
         return {key: ErrorCode(_look_up("error", self.error, [code for code in ErrorCode if code]))}
 
     def resume(self, hits: int, matched: int) -> None:
-        """Continue with the counts of an earlier broker process."""
+        """After a broker restart, restore how many requests this rule had hit and matched before."""
         self.hits, self.matched = hits, matched
 
     def has_reached_record(self, incoming: Incoming) -> bool:

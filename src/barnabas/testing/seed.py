@@ -1,4 +1,7 @@
-"""What a broker starts with: topics, records, users and ACLs, from arguments, a TOML file or a variable."""
+"""The initial content of a broker: topics, records, users and ACLs.
+
+It comes from arguments, a TOML file or the environment variable KAFKA_CREATE_TOPICS.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Topic:
-    """A topic to create. -1 means the broker's default."""
+    """A topic to create. A `partitions` or `replication_factor` of -1 means the broker's default."""
 
     partitions: int
     replication_factor: int
@@ -181,9 +184,10 @@ def _acls(user: str, given: object, where: str) -> Iterator[Acl]:
 def command_topics(
     options: Mapping[str, int], environ: Mapping[str, str], brokers: int, warn: Callable[[str], None]
 ) -> dict[str, dict[str, Any]]:
-    """Return the topics to create, from KAFKA_CREATE_TOPICS and `--topic`. The option's partition count wins.
+    """Return the topics to create at startup, from KAFKA_CREATE_TOPICS and the `--topic` options.
 
-    Applications use the KAFKA_ prefix too, so a malformed entry is only a warning.
+    If both give a topic's partition count, `--topic` wins. A malformed entry in the variable is skipped with
+    a warning, because applications use KAFKA_ variables too and it may be meant for one of them.
     """
     topics: dict[str, dict[str, Any]] = {}
     entries = environ.get("KAFKA_CREATE_TOPICS", "").strip().strip("\"'")

@@ -20,10 +20,10 @@ _ALL_BROKERS: Final = ""
 
 
 def stored_on(node: Node) -> dict[str, Any]:
-    """Return a broker's dynamic configs.
+    """Return a broker's dynamic configs, as a dict with three keys.
 
-    The result has their `values` by resource name, the static settings that they override (`hidden`), and
-    whether eligible leader replicas are on (`has_elr`).
+    `values` has the configs by resource name. `hidden` has the static settings that they override. `has_elr`
+    says whether eligible leader replicas (KIP-966) are enabled.
     """
     return dict(node._admin_command("faults", stored_configs=True))
 

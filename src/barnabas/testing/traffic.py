@@ -20,9 +20,9 @@ Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
-"""The most topics, groups and fetch positions that are tracked.
+"""The most topics, groups and consumer positions that a test broker remembers for its failure report.
 
-A failure report shows far fewer, but needs their earlier activity.
+The report shows far fewer, but it is not known in advance which ones, and it needs their whole activity.
 """
 
 _RANGES_MAX: Final = 5
@@ -39,7 +39,7 @@ def _entries(parent: Struct) -> Iterator[Struct]:
 
 
 def structs(root: Struct) -> Iterator[Any]:
-    """Yield a struct and all structs in its arrays."""
+    """Yield a Kafka protocol struct, such as a request, and recursively all structs in its array fields."""
     yield root
     for entry in _entries(root):
         yield from structs(entry)
@@ -55,7 +55,7 @@ def _own_topics(one: Struct, image: MetadataImage) -> Iterator[str]:
 
 
 def topic_of(entry: Struct, image: MetadataImage) -> str:
-    """Return the name of the topic that one entry of a message is for; empty for an unknown id."""
+    """Return the topic name of one entry of a request or response, or "" if its topic id is unknown."""
     return next(_own_topics(entry, image), "")
 
 

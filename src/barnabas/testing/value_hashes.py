@@ -1,7 +1,8 @@
-"""Hashes record values, because a history stores no values.
+"""Hashes record values. A test run's recorded history stores these hashes instead of the values.
 
-A JSON object's hash is followed by a hash of each field, as in `1f0c9a2b77e4 total=5d41402a user.id=7d7930`.
-Values that contain an event id or a time can then be compared by their other fields.
+The hash of a JSON object is followed by a hash of each field, as in
+`1f0c9a2b77e4 total=5d41402a user.id=7d7930`. So values with a field that differs in every run, such as an
+event id or a time, can still be compared by their other fields.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ def _fields(value: dict[str, object] | list[object], prefix: str = "") -> Iterat
 
 
 def value_hash(value: bytes | None) -> str:
-    """Return a text that is equal for equal values, and empty for null."""
+    """Return the hash of a record's value as text, or "" for a null value.
+
+    For a JSON object, a hash of each field follows, unless the value is too large.
+    """
     if value is None:
         return ""
     try:

@@ -1,7 +1,8 @@
-"""Collects the HTTP requests through a proxy that got a 2xx response.
+"""Collects the HTTP requests that pass through a proxy and get a 2xx response.
 
-The proxy's threads only split a copy of the traffic into messages, and `Requests.read` decodes the bodies.
-Each message gets its own parser, because h11 would pause at a pipelined request or a declined upgrade.
+The proxy's threads only split a copy of the traffic into messages. The bodies are decoded later, in
+`Requests.read`. Each message gets its own h11 parser, because one parser for the whole connection would pause
+at a pipelined request or a declined protocol upgrade.
 """
 
 import gzip

@@ -20,9 +20,10 @@ if TYPE_CHECKING:
 
 READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
-"""How long the service's other calls wait for the table snapshot that its first database call triggers.
+"""The longest time that a database call of the service waits for a table snapshot that is in progress.
 
-The wait is limited because the function that takes the snapshot may be making those calls.
+The service's first call triggers a snapshot, and its other calls are held until that is done. The wait is
+limited because a held call may come from the very function that takes the snapshot.
 """
 
 Rows = Counter[tuple[str, str]]

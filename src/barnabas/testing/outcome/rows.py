@@ -25,7 +25,10 @@ from barnabas.testing.outcome.tables import ROWS_MAX
 Scalar = str | int | float | bool | None
 
 NOW: Final = "the current time"
-"""The placeholder for any timestamp within a day of the run, in any time zone."""
+"""The text that replaces a timestamp within a day of now, so that rows from different runs are equal.
+
+The margin of a day covers every time zone.
+"""
 
 BYTES_MAX: Final = 8 * 1024 * 1024
 

@@ -7,23 +7,26 @@ from typing import Any, Final
 Tables = dict[str, list[dict[str, object]]]
 Query = Callable[[str], Sequence[Sequence[Any]]]
 Column = tuple[str, str]
-"""The names of a table and of one of its columns."""
+"""Identifies a database column, as (table name, column name)."""
 
 MARK_MIN: Final = 10**8
 MARK_MAX: Final = 10**9 - 1
-"""The range of the unique ids, called marks, that exploration puts into its copies of an input record."""
+"""The largest *mark*: the unique nine-digit id that exploration puts into a copy of an input record."""
 
 ROWS_MAX: Final = 50_000
 TIMEOUT_S: Final = 5
 UNREADABLE: Final = "(unreadable)"
-"""The column of a placeholder row, which marks a table that the user may write but not fully read."""
+"""The column name in the placeholder row that is returned for a table that cannot be read.
+
+Such a table is one that the database user may write to, but not read in full.
+"""
 
 SEQUENCES: Final = "(sequences)"
 """The name of a pseudo-table that describes the database's standalone sequences, which no column owns.
 
-One kind of row describes a sequence: its `name`, `next` value and `block` size. The other names a `table` and
-`column` that may be filled from one, and the integer primary `key` of `key_table` that the column is or
-refers to. JdbcSchema.java writes the same rows.
+It has two kinds of row. One describes a sequence: its `name`, `next` value and `block` size. The other
+describes a `table` and `column` that the service may fill from a sequence. That column is an integer primary
+key or refers to one, and `key_table` and `key` name that primary key. JdbcSchema.java writes the same rows.
 """
 
 _SEQUENCE_COLUMNS: Final = frozenset(("sequence_name", "next_val", "sequence_next_hi_value"))
@@ -37,10 +40,10 @@ class UnreadableError(Exception):
 
 
 def _may_be_mark(value: object) -> bool:
-    """Whether a value in an auto-increment key column may be an input record's id, and not generated.
+    """Whether a value in an auto-increment column may be an id that exploration put into an input record.
 
-    Exploration can add copies of the test's input records, each marked with a unique nine-digit id. A service
-    may store that id as its key. Rows are compared without their generated keys, but with such an id.
+    Generated keys are left out when rows are compared, because they differ between runs. But exploration can
+    add input records with unique nine-digit ids, which a service may store as its keys. Those must be kept.
     """
     return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
 

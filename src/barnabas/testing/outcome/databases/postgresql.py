@@ -104,8 +104,9 @@ def read(login: Login, server: socket.socket) -> Tables:
 
 
 def _with_tls_if_offered(server: socket.socket, host: str) -> socket.socket:
-    """Apply `sslmode=prefer` without the driver's default context, which is slow to load CAs that it never
-    uses.
+    """Switch a PostgreSQL connection to TLS if the server supports it, as `sslmode=prefer` does.
+
+    The driver could do this, but it would spend time loading CA certificates, which this mode never checks.
     """
     server.sendall(_SSL_REQUEST)
     if server.recv(1) != b"S":

@@ -1,7 +1,7 @@
-"""Reads all user tables of a database, in one snapshot and without their generated keys.
+"""Reads all user tables of a database in one snapshot, leaving out auto-generated key values.
 
-A driver is imported on first use. It gets a connected socket, so no option of the URL can send it to another
-server, and shutting that socket down aborts a read in any state.
+The database driver is imported on first use. It is handed a socket that is already connected. So no option in
+the URL can make it connect to another server, and shutting the socket down aborts a read at any point.
 """
 
 import os

@@ -1,4 +1,7 @@
-"""Reads the tables of a SQLite database, from a private copy that SQLite recovers as after a crash."""
+"""Reads the tables of a SQLite database from a temporary copy, so that the service's file is not locked.
+
+The copy may be taken in the middle of a write. SQLite then recovers it as it would after a crash.
+"""
 
 import re
 import sqlite3
