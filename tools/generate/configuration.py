@@ -3,9 +3,10 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from barnabas.config.definitions import BROKER, CLIENT_METRICS, GROUP, TOPIC, documentation
+from barnabas.config.definitions import BROKER, CLIENT_METRICS, GROUP, TOPIC
 from barnabas.config.settings import SHIPPED
 from barnabas.config.status import APPLIED, SINGLE_NODE, Status
+from barnabas.config.topic_table import TOPIC_SYNONYMS
 from barnabas.config.value_types import ConfigDefinition, ConfigTable
 from tools.generate.output import ROOT, write_or_check
 
@@ -19,6 +20,9 @@ INTRODUCTION = f"""\
 Some keys have no effect, and setting one logs a warning. Some are refused unless they keep their
 default. All others take effect.
 The [configuration guide](../guides/configuration.md) explains how to set them.
+
+A broker config that only sets the default of a [topic config](#topic-configs) or a [group config](#group-configs),
+such as `log.retention.ms`, stands in that config's row. If a row has several, the first that is set applies.
 """
 
 AUTHORIZER_KEYS = ("allow.everyone.if.no.acl.found", "super.users")
@@ -35,9 +39,14 @@ def _section(title: str, table: ConfigTable) -> Iterator[str]:
     for definition in map(table.definition, sorted(table.names())):
         by_status[APPLIED if definition.status == SINGLE_NODE else definition.status].append(definition)
     yield f"## {title} configs\n"
-    if applied := by_status.pop(APPLIED, None):
+    applied = by_status.pop(APPLIED, [])
+    if table is BROKER:
         yield "| Key | Type | Default | Description |\n|---|---|---|---|"
-        yield from (_row(table, definition) for definition in applied)
+        yield from (_row(key) for key in applied if key.description)
+        yield ""
+    elif applied:
+        yield "| Key | Type | Default | Description | Broker config for the default |\n|---|---|---|---|---|"
+        yield from (f"{_row(key)} {_broker_defaults(table, key)} |" for key in applied)
         yield ""
     if not by_status:
         return
@@ -48,23 +57,49 @@ def _section(title: str, table: ConfigTable) -> Iterator[str]:
     yield ""
 
 
-def _row(table: ConfigTable, key: ConfigDefinition) -> str:
+def _row(key: ConfigDefinition) -> str:
     kind = key.type.lower()
-    allowed = key.validator.rpartition(" ")[2]
-    if ".." in allowed or "," in allowed:
-        kind += f" ({allowed.replace(',', ', ')})"
+    if allowed := _allowed(key):
+        kind += f" ({allowed})"
     default = SHIPPED.get(key.name, key.default_text)
     notes = {
-        "Dynamic.": key.dynamic and "startup" not in key.flags,
+        "Dynamic.": _is_dynamic(key),
         "Only in a cluster.": key.status == SINGLE_NODE,
         "Per listener.": "listener" in key.flags,
         "Barnabas only.": "own" in key.flags and key.name not in AUTHORIZER_KEYS,
     }
-    description = documentation(table, key.name) or ""
-    if not key.description:  # the default of a topic or group config, which has its own row
-        description = description.partition(": ")[0] + "."
-    text = " ".join([description, *(note for note in notes if notes[note])])
+    text = " ".join([key.description, *(note for note in notes if notes[note])])
     return f"| `{key.name}` | {kind} | {f'`{default}`' if default else ''} | {text} |"
+
+
+def _broker_defaults(table: ConfigTable, key: ConfigDefinition) -> str:
+    """Name the broker configs that set the default of a topic or group config, and how they differ from it."""
+    if table is TOPIC:
+        names = [name for name, _ in TOPIC_SYNONYMS.get(key.name, ())]
+    else:
+        names = [f"group.{key.name}"]
+    texts = []
+    for name in names:
+        if name not in BROKER or BROKER.definition(name).status not in (APPLIED, SINGLE_NODE):
+            continue
+        broker_key = BROKER.definition(name)
+        facts = []
+        if _allowed(broker_key) not in ("", _allowed(key)):
+            facts.append(_allowed(broker_key))
+        if _is_dynamic(broker_key):
+            facts.append("dynamic")
+        texts.append(f"`{name}` ({', '.join(facts)})" if facts else f"`{name}`")
+    return ", ".join(texts)
+
+
+def _allowed(key: ConfigDefinition) -> str:
+    """Return the range or the list of a config's values, or "" if it has neither."""
+    allowed = key.validator.rpartition(" ")[2]
+    return allowed.replace(",", ", ") if ".." in allowed or "," in allowed else ""
+
+
+def _is_dynamic(key: ConfigDefinition) -> bool:
+    return key.dynamic and "startup" not in key.flags
 
 
 if __name__ == "__main__":

@@ -145,6 +145,11 @@ def test_the_reference_page_is_current() -> None:
     assert configuration.PAGE.read_text() == configuration.render(), f"run {configuration.COMMAND}"
 
 
+def test_the_reference_page_names_every_config() -> None:
+    page = configuration.render()
+    assert [name for table in TABLES.values() for name in table.names() if f"`{name}`" not in page] == []
+
+
 def test_every_config_is_documented() -> None:
     for table in (BROKER, TOPIC, GROUP, CLIENT_METRICS):
         assert [name for name in table.names() if not documentation(table, name).endswith(".")] == []
