@@ -21,8 +21,9 @@ Some keys have no effect, and setting one logs a warning. Some are refused unles
 default. All others take effect.
 The [configuration guide](../guides/configuration.md) explains how to set them.
 
-A broker config that only sets the default of a [topic config](#topic-configs) or a [group config](#group-configs),
-such as `log.retention.ms`, stands in that config's row. If a row has several, the first that is set applies.
+Some broker configs, such as `log.retention.ms`, only set the default of a [topic config](#topic-configs) or a
+[group config](#group-configs). They are listed in that config's row. If a row lists several, the first one
+that is set applies.
 """
 
 AUTHORIZER_KEYS = ("allow.everyone.if.no.acl.found", "super.users")
@@ -73,7 +74,7 @@ def _row(key: ConfigDefinition) -> str:
 
 
 def _broker_defaults(table: ConfigTable, key: ConfigDefinition) -> str:
-    """Name the broker configs that set the default of a topic or group config, and how they differ from it."""
+    """Return the table cell with the broker configs that set the default of a topic or group config."""
     if table is TOPIC:
         names = [name for name, _ in TOPIC_SYNONYMS.get(key.name, ())]
     else:
