@@ -80,7 +80,7 @@ func (f Faults) RefuseOutput(t testing.TB, filters ...Filter) Rule {
 }
 
 // TakePartitions adds a rule: refuse a member's commits until it rejoins, so that it reads its
-// records again. By default this happens once.
+// records again. By default the member has to rejoin only once.
 func (f Faults) TakePartitions(t testing.TB, filters ...Filter) Rule {
 	t.Helper()
 	return f.add(t, "take_partitions", Params{}, filters)
@@ -101,10 +101,10 @@ func (f Faults) RebalanceMidBatch(t testing.TB, topic string, records int, filte
 	return f.add(t, "rebalance_mid_batch", Params{"topic": topic, "records": records}, filters)
 }
 
-// RefuseAlone adds a rule: fail the output of one input record while no later input is
-// available. Deliver the first records of the input topic, and withhold the rest. Fail the
-// produce request to the output topic that results from the last delivered record, once, with
-// INVALID_RECORD. Then deliver the rest.
+// RefuseAlone adds a rule: fail the output of one input record, to see whether later output
+// overtakes its retry. Deliver the first records of the input topic, and withhold the rest. Fail
+// the produce request to the output topic that results from the last delivered record, once,
+// with INVALID_RECORD. Then deliver the rest.
 func (f Faults) RefuseAlone(t testing.TB, topic string, input string, records int) Rule {
 	t.Helper()
 	return f.add(t, "refuse_alone", Params{"topic": topic, "input": input, "records": records}, nil)
@@ -149,29 +149,30 @@ func (f Faults) Rebalance(t testing.TB, group string) Rule {
 	return f.add(t, "rebalance", Params{"group": group}, nil)
 }
 
-// AddAborted adds a rule: put an aborted copy of a record before and within each batch that is
-// written to a topic.
+// AddAborted adds a rule: split each batch that is written to a topic in two, and put an aborted
+// record before each half.
 func (f Faults) AddAborted(t testing.TB, topic string, filters ...Filter) Rule {
 	t.Helper()
 	return f.add(t, "add_aborted", Params{"topic": topic}, filters)
 }
 
-// AddTombstones adds a rule: put a record with a null value before and within each batch that is
-// written to a topic.
+// AddTombstones adds a rule: split each batch that is written to a topic in two, and put a
+// tombstone before each half.
 func (f Faults) AddTombstones(t testing.TB, topic string, filters ...Filter) Rule {
 	t.Helper()
 	return f.add(t, "add_tombstones", Params{"topic": topic}, filters)
 }
 
-// AddPoison adds a rule: put an undecodable value, or an unknown schema id, before and within
-// each batch of a topic.
+// AddPoison adds a rule: split each batch that is written to a topic in two, and put a record
+// that cannot be decoded before each half. That record has invalid bytes, or an unknown schema
+// id.
 func (f Faults) AddPoison(t testing.TB, topic string, filters ...Filter) Rule {
 	t.Helper()
 	return f.add(t, "add_poison", Params{"topic": topic}, filters)
 }
 
-// AddGaps adds a rule: leave offsets unused before and within each batch that is written to a
-// topic.
+// AddGaps adds a rule: split each batch that is written to a topic in two, and leave offsets
+// unused before each half.
 func (f Faults) AddGaps(t testing.TB, topic string, filters ...Filter) Rule {
 	t.Helper()
 	return f.add(t, "add_gaps", Params{"topic": topic}, filters)

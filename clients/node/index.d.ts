@@ -273,8 +273,8 @@ export interface Faults {
   /** Fail produce requests with INVALID_RECORD, which no client retries. */
   refuseOutput(options?: Pick<FaultOptions, "topic" | "clientId" | "after" | "times" | "probability" | "seed" | "fromRecord">): Promise<Rule>;
   /**
-   * Refuse a member's commits until it rejoins, so that it reads its records again. By default
-   * this happens once.
+   * Refuse a member's commits until it rejoins, so that it reads its records again. By default the
+   * member has to rejoin only once.
    */
   takePartitions(options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed" | "fromRecord">): Promise<Rule>;
   /**
@@ -289,10 +289,10 @@ export interface Faults {
    */
   rebalanceMidBatch(topic: string, options?: Pick<FaultOptions, "records" | "group">): Promise<Rule>;
   /**
-   * Fail the output of one input record while no later input is available. Deliver the first
-   * records of the input topic, and withhold the rest. Fail the produce request to the output
-   * topic that results from the last delivered record, once, with INVALID_RECORD. Then deliver the
-   * rest. By default, `records` is 1.
+   * Fail the output of one input record, to see whether later output overtakes its retry. Deliver
+   * the first records of the input topic, and withhold the rest. Fail the produce request to the
+   * output topic that results from the last delivered record, once, with INVALID_RECORD. Then
+   * deliver the rest. By default, `records` is 1.
    */
   refuseAlone(topic: string, input: string, options?: Pick<FaultOptions, "records">): Promise<Rule>;
   /** Store the records of a produce request, but respond only after the given time. */
@@ -310,13 +310,19 @@ export interface Faults {
    * default, `times` is 1.
    */
   rebalance(group?: string, options?: Pick<FaultOptions, "times">): Promise<Rule>;
-  /** Put an aborted copy of a record before and within each batch that is written to a topic. */
+  /**
+   * Split each batch that is written to a topic in two, and put an aborted record before each
+   * half.
+   */
   addAborted(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
-  /** Put a record with a null value before and within each batch that is written to a topic. */
+  /** Split each batch that is written to a topic in two, and put a tombstone before each half. */
   addTombstones(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
-  /** Put an undecodable value, or an unknown schema id, before and within each batch of a topic. */
+  /**
+   * Split each batch that is written to a topic in two, and put a record that cannot be decoded
+   * before each half. That record has invalid bytes, or an unknown schema id.
+   */
   addPoison(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
-  /** Leave offsets unused before and within each batch that is written to a topic. */
+  /** Split each batch that is written to a topic in two, and leave offsets unused before each half. */
   addGaps(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
   /** Give a topic more partitions, now or when it is created. By default, `count` is 2. */
   addPartitions(topic: string, count?: number): Promise<Rule>;

@@ -190,7 +190,7 @@ def delete(
 @command.command("purge")
 @click.argument("topic", type=TopicName())
 @selection_options
-@click.option("--confirm", metavar="TOPIC", help="The topic's name again, instead of the question.")
+@click.option("--confirm", metavar="TOPIC", help="Skip the prompt by giving the topic's name again.")
 @click.option(
     "--group",
     "-g",

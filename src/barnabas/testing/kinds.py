@@ -297,8 +297,8 @@ def _replace_member(broker: FaultDispatcher, incoming: Incoming, rule: FaultRule
 
 
 class TakePartitions(FaultKind):
-    """Refuse a member's commits until it rejoins, so that it reads its records again. By default this happens
-    once.
+    """Refuse a member's commits until it rejoins, so that it reads its records again. By default the member
+    has to rejoin only once.
     """
 
     action = explored_as = "take_partitions"
@@ -453,9 +453,9 @@ class Deploy(Redeliver):
 
 
 class RefuseAlone(_Withholds):
-    """Fail the output of one input record while no later input is available. Deliver the first records of the
-    input topic, and withhold the rest. Fail the produce request to the output topic that results from the
-    last delivered record, once, with INVALID_RECORD. Then deliver the rest.
+    """Fail the output of one input record, to see whether later output overtakes its retry. Deliver the first
+    records of the input topic, and withhold the rest. Fail the produce request to the output topic that
+    results from the last delivered record, once, with INVALID_RECORD. Then deliver the rest.
     """
 
     action = explored_as = "refuse_alone"
@@ -521,7 +521,7 @@ class OddInput(FaultKind):
 
 
 class AddAborted(OddInput):
-    """Put an aborted copy of a record before and within each batch that is written to a topic."""
+    """Split each batch that is written to a topic in two, and put an aborted record before each half."""
 
     action, explored_as = "add_aborted", "aborted"
     unusual, inserted = "aborted transactions", "an aborted copy of the next record"
@@ -531,7 +531,7 @@ class AddAborted(OddInput):
 
 
 class AddTombstones(OddInput):
-    """Put a record with a null value before and within each batch that is written to a topic."""
+    """Split each batch that is written to a topic in two, and put a tombstone before each half."""
 
     action, explored_as = "add_tombstones", "tombstones"
     unusual = inserted = "a tombstone"
@@ -541,7 +541,9 @@ class AddTombstones(OddInput):
 
 
 class AddPoison(OddInput):
-    """Put an undecodable value, or an unknown schema id, before and within each batch of a topic."""
+    """Split each batch that is written to a topic in two, and put a record that cannot be decoded before each
+    half. That record has invalid bytes, or an unknown schema id.
+    """
 
     action, explored_as = "add_poison", "poison"
     unusual, inserted = "a value that cannot be decoded", "a poison value"
@@ -554,7 +556,7 @@ class AddPoison(OddInput):
 
 
 class AddGaps(OddInput):
-    """Leave offsets unused before and within each batch that is written to a topic."""
+    """Split each batch that is written to a topic in two, and leave offsets unused before each half."""
 
     action, explored_as, unusual, inserted = "add_gaps", "gaps", "gaps in its offsets", "a gap"
 

@@ -79,8 +79,8 @@ public final class Faults {
   }
 
   /**
-   * Refuse a member's commits until it rejoins, so that it reads its records again. By default
-   * this happens once.
+   * Refuse a member's commits until it rejoins, so that it reads its records again. By default the
+   * member has to rejoin only once.
    */
   public Rule takePartitions() {
     return add("take_partitions");
@@ -100,10 +100,10 @@ public final class Faults {
   }
 
   /**
-   * Fail the output of one input record while no later input is available. Deliver the first
-   * records of the input topic, and withhold the rest. Fail the produce request to the output
-   * topic that results from the last delivered record, once, with INVALID_RECORD. Then deliver the
-   * rest.
+   * Fail the output of one input record, to see whether later output overtakes its retry. Deliver
+   * the first records of the input topic, and withhold the rest. Fail the produce request to the
+   * output topic that results from the last delivered record, once, with INVALID_RECORD. Then
+   * deliver the rest.
    */
   public Rule refuseAlone(String topic, String input, int records) {
     return with("topic", topic).with("input", input).with("records", records).add("refuse_alone");
@@ -139,22 +139,28 @@ public final class Faults {
     return with("group", group).add("rebalance");
   }
 
-  /** Put an aborted copy of a record before and within each batch that is written to a topic. */
+  /**
+   * Split each batch that is written to a topic in two, and put an aborted record before each
+   * half.
+   */
   public Rule addAborted(String topic) {
     return with("topic", topic).add("add_aborted");
   }
 
-  /** Put a record with a null value before and within each batch that is written to a topic. */
+  /** Split each batch that is written to a topic in two, and put a tombstone before each half. */
   public Rule addTombstones(String topic) {
     return with("topic", topic).add("add_tombstones");
   }
 
-  /** Put an undecodable value, or an unknown schema id, before and within each batch of a topic. */
+  /**
+   * Split each batch that is written to a topic in two, and put a record that cannot be decoded
+   * before each half. That record has invalid bytes, or an unknown schema id.
+   */
   public Rule addPoison(String topic) {
     return with("topic", topic).add("add_poison");
   }
 
-  /** Leave offsets unused before and within each batch that is written to a topic. */
+  /** Split each batch that is written to a topic in two, and leave offsets unused before each half. */
   public Rule addGaps(String topic) {
     return with("topic", topic).add("add_gaps");
   }
