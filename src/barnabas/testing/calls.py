@@ -184,8 +184,9 @@ class Calls:
 
         Args:
             previous: the preceding call on the same connection.
-            is_write: the call is known to be a write. It then counts as processing input even if the service
-                made the same request before it received any record, which otherwise marks a background call.
+            is_write: the call is known to be a write. Normally, a request that the service already made
+                before it received any record counts as a background call, such as a health check. A write is
+                exempt from that rule once a record has been delivered.
         """
         if self.is_recording:
             self.observers.before_call(target)

@@ -51,9 +51,10 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 
 
 def _methods(name: str) -> set[str]:
-    """Return the names of the test server's JSON-RPC methods, for looking up the method `name`.
+    """Return the names of the test server's JSON-RPC methods.
 
-    Listing the `schemas.*` methods needs a slow import, so they are left out if `name` is found without them.
+    `name` is the method that the caller is looking for. The `schemas.*` methods are included only if `name`
+    is not among the others, because listing them needs a slow import.
     """
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")
@@ -66,7 +67,7 @@ def _methods(name: str) -> set[str]:
 
 
 def error_type(error: Exception) -> str:
-    """Return the name under which the Python API documents an exception."""
+    """Return the name of an exception's public class, such as "ClientError", for a JSON-RPC error."""
     if isinstance(error, TypeError | ValueError):
         return "TypeError" if isinstance(error, TypeError) else "ValueError"
     if isinstance(error, ClientError):
@@ -90,8 +91,8 @@ def _from_json(name: str, value: object) -> Any:
 def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
     """Call the Python method `member` with the JSON-RPC `params`, or return `member` if it is a plain value.
 
-    If the method takes `*values`, for example, the list in the parameter `values` is passed as those
-    arguments.
+    Variable arguments are given as a list. For a method that takes `*values`, the items of `params["values"]`
+    become the positional arguments.
     """
     method = member if callable(member) else lambda: member
     signature, positional = inspect.signature(method), []
@@ -238,10 +239,10 @@ class Control:
         return _invoke(method, getattr(self._explorations, method.removeprefix("explore.")), params)
 
     def finish(self) -> None:
-        """Before the test server exits, cancel any exploration and report on the brokers that are still open.
+        """Cancel any exploration in progress. Call this before the test server exits.
 
-        If the server runs under `barnabas run`, that gets each broker's request counts and whether the fault
-        hit.
+        If the server runs under `barnabas run`, also report to `barnabas run` on each broker that is still
+        open: its request counts, and whether the fault hit it.
         """
         if self._explorations:
             self._explorations.cancel()

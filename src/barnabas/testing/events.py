@@ -19,8 +19,11 @@ Kind = Literal[
 Moment = Literal["", "before", "working", "held", "released", "after"]
 """When a snapshot of the service's tables is taken.
 
-In order: before the input, during the test, at the end of an injected delay, soon after that delay, and at
-the end of the run.
+- `before`: before the service gets its input.
+- `working`: during the test.
+- `held`: at the end of an injected delay or outage.
+- `released`: soon after an injected delay has ended.
+- `after`: at the end of the run.
 """
 
 Source = Literal["", "tables", "requests", "function"]

@@ -116,9 +116,10 @@ class Rule:
 
 
 class Faults:
-    """Installs rules on the running brokers. `api` is a name such as "Produce" or "OffsetCommit".
+    """Injects faults, by installing fault rules on the running brokers.
 
-    Every method raises ValueError for an unknown API or error, or an invalid argument.
+    The `api` argument of a method is the name of a Kafka API, such as "Produce" or "OffsetCommit". Every
+    method raises ValueError for an unknown API or error, or an invalid argument.
     """
 
     def __init__(self, nodes: Callable[[], Sequence[Node]], calls: Calls | None = None) -> None:

@@ -27,10 +27,11 @@ heartbeat.interval.ms.
 """
 
 _ELSEWHERE_WITHHELD_MS: Final = 4_000
-"""How long a broker other than the group's coordinator withholds records while a fault awaits a rebalance.
+"""How long a broker that is not the group's coordinator withholds records from a consumer.
 
-Such a broker cannot see the heartbeat that starts the rebalance, so it waits a little longer than the default
-heartbeat interval.
+The fault is meant to withhold them until the group has rebalanced. But only the coordinator sees the
+heartbeat that starts the rebalance. So any other broker waits a little longer than the default heartbeat
+interval.
 """
 
 _WORKING_MS: Final = 1_000
@@ -40,16 +41,17 @@ The consumer is then interrupted at its next heartbeat, for example by losing it
 """
 
 _KILLED_WORKING_MS: Final = 6_000
-"""How long a fault waits for a consumer to commit the records it received, before killing its process.
+"""How long a fault that kills a consumer's process first waits for the consumer to commit its offsets.
 
-It exceeds the default auto.commit.interval.ms, so that an automatic commit comes first.
+The time exceeds the default auto.commit.interval.ms, so that an automatic commit comes first.
 """
 
 _UNSEEN_WORKING_MS: Final = 7_000
-"""How long a fault waits for a consumer's commit, on a group coordinator that has sent it no records.
+"""How long a fault waits for a consumer's offset commit if this broker has delivered no records to it.
 
-The consumer may be fetching from another broker, so only a commit shows the coordinator that it has received
-records. The time exceeds the default auto.commit.interval.ms.
+This broker is the group's coordinator, but the consumer may be fetching from another broker. A commit is then
+the only sign here that the consumer has received records. If none comes in time, the fault interrupts the
+consumer at its next heartbeat. The time exceeds the default auto.commit.interval.ms.
 """
 
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -245,9 +247,11 @@ class Replay(BatchCut):
     """Makes a consumer read some records twice, by interrupting it before it has committed them.
 
     The fault delivers the first records and withholds the rest. It interrupts the consumer at its next
-    commit, or at a heartbeat if no commit comes in time. The withholding ends when a member has rejoined and
-    fetches its committed offsets. Only the group's coordinator sees those requests, so any other broker stops
-    withholding when a consumer fetches the first records again.
+    commit, or at a heartbeat if no commit comes in time.
+
+    On the group's coordinator, the withholding ends when a member has rejoined and fetches its committed
+    offsets. Other brokers do not see those requests. They stop withholding when a consumer fetches the first
+    records again.
     """
 
     def __init__(self, rule: FaultRule) -> None:

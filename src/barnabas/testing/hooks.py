@@ -45,9 +45,9 @@ class Hooks:
     """The access that exploration has to one test broker or cluster, beyond the public API for tests.
 
     Attributes:
-        trials: functions that each return a context manager, which stays entered until the brokers close. It
-            is entered before the initial topics and records are created, so it can install a fault that
-            changes those records.
+        trials: functions that are called with the broker or cluster when it starts. Each returns a context
+            manager, which is exited when the brokers close. It is entered before the initial topics and
+            records are created, so it can install a fault that changes those records.
         on_report: called with the text of each failure report that `KafkaBase.report` builds.
         why_give_up: polled by helpers such as `wait_for_records`. If it returns a reason, the helper raises
             TimeoutError with that reason at once.
@@ -65,7 +65,7 @@ class Hooks:
 
     @property
     def nodes(self) -> list[Node]:
-        """The brokers, or none after `close`."""
+        """The brokers of the test broker or cluster. The list is empty once it has been closed."""
         return list(self._kafka._nodes)
 
     def client(self) -> Cluster:

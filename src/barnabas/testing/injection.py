@@ -77,8 +77,9 @@ class FaultBroker(Broker):
     """A broker that accepts the `faults` admin command.
 
     Args:
-        may_restart: allow fault rules that restart the broker. Such a rule only makes `run` return, so the
-            caller must then run the new broker that `successor` returns.
+        may_restart: allow fault rules that restart the broker. Such a rule does not start a broker itself. It
+            only stops this one, so that `run` returns. The caller must then run the new broker that
+            `successor` returns.
     """
 
     _dispatcher: FaultDispatcher
@@ -260,7 +261,10 @@ class FaultDispatcher(Dispatcher):
         self._service_members = previous._service_members
 
     def record(self, history: Mapping[str, Any] | None) -> None:
-        """Start recording client activity to a file, given a `Recorder`'s arguments. None stops it."""
+        """Start recording the clients' activity to a history file, or stop recording if `history` is None.
+
+        `history` holds the keyword arguments for the `Recorder` that writes the file.
+        """
         if self._recorder:
             self._recorder.close()
             self._recorder = None

@@ -200,7 +200,9 @@ def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[s
 
 
 def _partition_lines(topic: str, lines: Mapping[str, bool]) -> Iterator[str]:
-    """Yield at most `_PARTITIONS_MAX` report lines for a topic, and then how many were left out.
+    """Yield the failure report's lines for up to `_PARTITIONS_MAX` partitions of a topic.
+
+    If there are more partitions, a last line says how many were left out.
 
     Args:
         lines: maps each partition's line to whether it is notable, for example because the partition has lag.
@@ -252,7 +254,8 @@ def _fetch_lines(
     """Yield the failure report's lines that say at which offset each consumer last fetched, and why.
 
     Args:
-        verdicts: the diagnosis of each consumer's group. A consumer that has one gets it as the explanation.
+        verdicts: for each consumer, the diagnosis of why its group is stuck or behind. If there is one, it
+            explains the consumer's offset, unless the last fetch failed or the topic was deleted.
     """
     by_topic: dict[str, list[Mapping[str, Any]]] = {}
     for fetch in reversed(fetches):
@@ -286,12 +289,13 @@ def _received(fetch: Mapping[str, Any]) -> str:
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
     """Explain a consumer's position in a partition, for a failure report.
 
-    Return the error that its last fetch got or, without one, a text such as "it has fetched every record".
+    Return the error of the consumer's last fetch. If that fetch had no error, return a text such as "it has
+    fetched every record".
 
     Args:
         fetch: what the broker recorded about the consumer's fetches of one partition.
-        explained: the broker's dry run of a fetch at that offset, from the `explain` admin command. The dry
-            run ignores faults and ACLs.
+        explained: the broker's dry run of a fetch at the consumer's position, from the `explain` admin
+            command. The dry run ignores faults and ACLs.
     """
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}

@@ -57,7 +57,10 @@ class JsonRpcServer:
         self._slots = threading.Semaphore(CALLS_MAX)
 
     def serve(self, lines: IO[bytes]) -> None:
-        """Handle one message per line until the input ends, without waiting for calls in progress."""
+        """Read and handle one JSON-RPC message per line.
+
+        Return as soon as the input ends, even if calls are still in progress.
+        """
         while line := lines.readline(LINE_BYTES_MAX):
             if len(line) == LINE_BYTES_MAX and not line.endswith(b"\n"):
                 while line and not line.endswith(b"\n"):
@@ -88,7 +91,10 @@ class JsonRpcServer:
             self._start(request, gather)
 
     def _start(self, request: object, done: Callable[[Response | None], None]) -> None:
-        """Run a request in a new thread; call `done` once with its response, or None for a notification."""
+        """Run a request in a new thread, and call `done` once with its response.
+
+        For a JSON-RPC notification, which has no response, `done` gets None.
+        """
         request = request if isinstance(request, dict) else {}
         request_id = request.get("id")
         if type(request_id) not in (str, int, type(None)) and not _is_finite(request_id):

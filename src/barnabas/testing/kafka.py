@@ -182,7 +182,10 @@ class KafkaBase:
         return arguments.integer("node.id", int(given) if given.isdecimal() else given)
 
     def _read_own_configs(self, given: object) -> dict[int, dict[str, Any]]:
-        """Validate `broker_config`. Ids may be strings, as keys are in JSON and TOML."""
+        """Validate the `broker_config` argument, and return each broker's own settings by node id.
+
+        A node id may be given as a string, because keys in JSON and TOML are always strings.
+        """
         if not isinstance(given, Mapping | None):
             arguments.wrong_type("broker_config", "a dict of node ids and settings", given)
         ids = {str(one): one for one in range(self._first_id, self._first_id + self._size)}
@@ -209,7 +212,10 @@ class KafkaBase:
             self._config["super.users"] = f"{self._config.get('super.users', '')};User:ANONYMOUS".lstrip(";")
 
     def start(self) -> Self:
-        """Start with empty data and return once clients are served, or raise StartupError."""
+        """Start the broker or cluster with no data from earlier runs, and return once it serves clients.
+
+        Raises StartupError if it cannot start.
+        """
         with self._lock, ExitStack() as cleanup:
             if self._nodes:
                 raise RuntimeError("already started; use restart() after stop() or kill()")
@@ -263,10 +269,11 @@ class KafkaBase:
         return None
 
     def reset(self) -> None:
-        """Return to the declared topics, records and users, with no groups, transactions, quotas or faults.
+        """Restore the topics, records and users that the broker or cluster was created with.
 
-        Schemas are deleted, and stopped brokers are restarted. Connections stay open, and the clock is not
-        set back.
+        Other users and other non-internal topics are removed. So are groups, open transactions, quotas,
+        schemas and faults. Stopped brokers are restarted. Connections stay open, and the clock is not set
+        back.
         """
         self.recover()
         if self._has_registry:  # its topic stays, so that no id that a client has cached changes its meaning
@@ -338,7 +345,10 @@ class KafkaBase:
         return {key: why for node in self._nodes for key, why in node._wait_until_started().items()}
 
     def close(self) -> None:
-        """End all processes and delete their data. Does nothing in a forked child."""
+        """Stop all processes of this broker or cluster, and delete their data.
+
+        This does nothing in a child that was forked from the process that called `start`.
+        """
         with self._lock:
             if self._owner == os.getpid():
                 self._cleanup.close()
@@ -396,7 +406,10 @@ class KafkaBase:
 
     @cached_property
     def schemas(self) -> Schemas:
-        """Registers schemas, and writes and reads decoded values. Needs `schema_registry=True`."""
+        """A helper that registers schemas, and writes and reads records with them.
+
+        It needs `schema_registry=True`.
+        """
         from barnabas.testing.schemas import Schemas  # noqa: PLC0415 - slow to import
 
         if not self._has_registry:
@@ -629,9 +642,10 @@ class KafkaBase:
             self.hooks.recording.read_early()
 
     def wait_until_reading(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
-        """Wait until a group has all partitions and a position in each, or raise TimeoutError.
+        """Wait until a consumer group is assigned all partitions of `topics`, and has a position in each.
 
-        It then gets every later record, even with `auto.offset.reset=latest`.
+        The group then gets every record that is produced later, even with `auto.offset.reset=latest`. Raises
+        TimeoutError if `timeout` passes first.
 
         Args:
             topics: by default those that the group is assigned.
@@ -809,7 +823,10 @@ class KafkaBase:
         return self.hooks.calls.is_down(arguments.text("target", target))
 
     def end_call(self, call: int, has_succeeded: bool = True) -> None:
-        """Report the end of a call that `begin_call` started. Omit this if its action was `fail`."""
+        """Report the end of the database or HTTP call that was reported with `begin_call`.
+
+        Do not call this if `begin_call` returned the action `fail`.
+        """
         self.hooks.calls.end(
             arguments.integer("call", call), has_succeeded=arguments.flag("has_succeeded", has_succeeded)
         )
@@ -854,11 +871,15 @@ class KafkaBroker(KafkaBase):
         self._warnings = warn_of_ignored(ignored | self._stored.make_way([node], changes), changes)
 
     def pause(self) -> AbstractContextManager[object]:
-        """Freeze the broker, connections open, until `resume` or the end of a `with` block."""
+        """Freeze the broker's process. Its connections stay open.
+
+        It stays frozen until `resume` is called. If the result is used in a `with` statement, the broker
+        resumes at the end of the block.
+        """
         return self.brokers[0].pause()
 
     def resume(self) -> None:
-        """Continue after `pause`."""
+        """Unfreeze a broker that `pause` has frozen."""
         self.brokers[0].resume()
 
     @property
@@ -868,7 +889,10 @@ class KafkaBroker(KafkaBase):
 
 
 class KafkaCluster(KafkaBase):
-    """Replicating brokers under the embedded controller. Use `with` or `async with`."""
+    """A temporary cluster for tests: brokers that replicate, and one controller, each in its own process.
+
+    Start it with `with` or `async with`.
+    """
 
     def __init__(self, brokers: int = 3, **options: Unpack[Options]) -> None:
         self._size = arguments.integer("brokers", brokers, 1, _BROKERS_MAX)

@@ -21,7 +21,7 @@ from barnabas.web.scrape import Scraper
 
 
 def read(admin_socket: str, pid: int) -> list[Sample]:
-    """Return a broker's samples, except the quantiles of summaries that have no observations."""
+    """Return a broker's metric samples, without NaN values such as the quantiles of an empty summary."""
     families = Scraper(admin_socket, pid, status_wait_s=30).collect()
     return [one for family in families for one in family.samples if not math.isnan(one.value)]
 

@@ -41,7 +41,8 @@ def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
 def _wait_for_response(port: int) -> None:
     """Wait until the schema registry on `port` responds to an HTTP request.
 
-    Its process starts after the broker, and some registry clients would give up after only 5 seconds.
+    The registry's process starts after the broker. Clients cannot be left to wait for it, because some give
+    up after only 5 seconds.
     """
     from http.client import HTTPConnection  # noqa: PLC0415 - slow to import
 
@@ -125,14 +126,14 @@ class Node:
 
     @property
     def console_url(self) -> str:
-        """The address of its web console, which needs `console=True`."""
+        """The URL of this broker's web console. It needs the option `console=True`."""
         if not self._console_port:
             raise RuntimeError("the console is off; pass console=True")
         return f"http://{HOST}:{self._console_port}/"
 
     @property
     def schema_registry_url(self) -> str:
-        """The address of its schema registry, which needs `schema_registry=True`."""
+        """The URL of this broker's schema registry. It needs the option `schema_registry=True`."""
         if not self._registry_port:
             raise RuntimeError("the schema registry is off; pass schema_registry=True")
         return f"http://{HOST}:{self._registry_port}"
@@ -210,7 +211,11 @@ class Node:
         return metrics.read(socket_path(str(self.data_dir)), process.pid)
 
     def pause(self) -> AbstractContextManager[object]:
-        """Freeze the broker with SIGSTOP, connections open, until `resume` or the end of a `with` block."""
+        """Freeze the broker's process with SIGSTOP. Its connections stay open.
+
+        It stays frozen until `resume` is called. If the result is used in a `with` statement, the broker
+        resumes at the end of the block.
+        """
         with self._lock:
             if self._process is None:
                 raise RuntimeError(f"broker {self.node_id} is not running")
@@ -223,7 +228,7 @@ class Node:
         return paused
 
     def resume(self) -> None:
-        """Continue after `pause`."""
+        """Unfreeze a broker that `pause` has frozen."""
         with self._lock:
             if self._process is not None and self._is_paused:
                 self._process.set_paused(False)

@@ -72,7 +72,8 @@ RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
 _ACCESS_KEYS: Final = ("authorizer.class.name", "super.users")
 """The access control settings, which a test can give only at startup and not in a restart.
 
-They are adjusted at startup, so that the listener for replication and test helpers keeps its access.
+If there is an authorizer at startup, the anonymous user is added to `super.users`. Replication and the test's
+helper methods need that, because they connect without logging in.
 """
 
 

@@ -1,4 +1,7 @@
-"""The pytest fixtures. Nothing of the broker is imported or started until a test uses one."""
+"""The pytest plugin that provides the broker fixtures, such as `kafka_broker`.
+
+The broker's code is not imported, and no broker is started, until a test uses one of the fixtures.
+"""
 
 from __future__ import annotations
 
@@ -138,7 +141,10 @@ def _parameter(request: pytest.FixtureRequest) -> Mapping[str, Any]:
 
 
 def _in_use(config: pytest.Config) -> dict[str, Any]:
-    """Return the active broker fixtures by name. Using `config.stash` would break pytest 6."""
+    """Return the brokers and clusters of the active fixtures, by fixture name.
+
+    The dict is stored as an attribute of `config`, because pytest 6 has no `config.stash`.
+    """
     in_use: dict[str, Any] = vars(config).setdefault("_barnabas_fixtures", {})
     return in_use
 
@@ -219,7 +225,7 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
 def _owned(config: pytest.Config) -> set[object]:
     """Return the services, proxies and `observe` functions that were set up inside a fixture.
 
-    That fixture's teardown stops or removes them, so they can outlast a single test.
+    They last until that fixture is torn down, which may be several tests later.
     """
     owned: set[object] = vars(config).setdefault("_barnabas_owned", set())
     return owned
@@ -255,9 +261,10 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
-    """Restart the session broker if it is down and clear its faults, before other fixtures' teardown.
+    """After a test, restart the session broker if it is down, and clear its faults.
 
-    After their teardown, reset its data if `reset_after_test` is set.
+    This happens before the test's other fixtures are torn down. If `reset_after_test` is set, the broker's
+    data is reset after they are torn down.
     """
     if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
         shared.recover()
@@ -288,7 +295,10 @@ def _reports(item: pytest.Item) -> Iterator[tuple[str, str]]:
 
 @pytest.hookimpl(optionalhook=True, hookwrapper=True)
 def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> Generator[None, Any, None]:
-    """Print the brokers' failure reports shortly before pytest-timeout's thread method ends the process."""
+    """Print the brokers' failure reports shortly before a test reaches its pytest-timeout limit.
+
+    This is done only for pytest-timeout's `thread` method, which ends the whole process at the limit.
+    """
 
     def show() -> None:
         for name, text in _reports(item):

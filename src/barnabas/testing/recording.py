@@ -34,7 +34,10 @@ if TYPE_CHECKING:
     from barnabas.protocol.records import Record
 
 _EVENTS_MAX: Final = 100_000
-"""The most events that one broker process records. That is about 15 MB, or a second or two of checking."""
+"""The most events that one broker process records.
+
+That many events take about 15 MB, and exploration needs a second or two to check them.
+"""
 
 _BYTES_MAX: Final = 32 * 1024 * 1024
 """The size limit of a history file. A limit on the number of events is not enough, as names can be long."""
@@ -50,8 +53,8 @@ _PRODUCER_EXPIRATION_MS: Final = 86_400_000
 Completion = Callable[[Any], None]
 """A callback that writes a request's events to the history once the response is known.
 
-Its argument is the response. It is None instead if the request needs no response, or the reason if the
-response was dropped.
+Its argument is normally the response. If the request needs no response, the argument is None. If the response
+was dropped, the argument is a string that says why.
 """
 
 
@@ -195,7 +198,7 @@ class Recorder:
         """Write the events that are known as soon as a request arrives, such as a group join or a seek.
 
         Other events depend on the response, such as whether a produced batch was stored. Return a callback
-        that takes the response and writes those, or None if the request has none.
+        that takes the response and writes those events. Return None if the request has no such events.
         """
         client, image = header.client_id, services.image
         is_service = connection.listener_name == SERVICE_LISTENER

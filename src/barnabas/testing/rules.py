@@ -141,7 +141,10 @@ class FaultRule:
                     written.append(topic)
 
     def passes(self, topics: str | None, topic: str) -> bool:
-        """Whether a topic matches `topics`: names or patterns separated by `|`, or None for all."""
+        """Whether `topic` matches the filter `topics`, which is names or patterns separated by `|`.
+
+        A filter of None matches every topic.
+        """
         for text in [None] if topics is None else topics.split("|"):
             written, number = self._written.get(text or "", []), (text or "").partition("#")[2]
             if (str(len(written)), written[-1:]) == (number, [topic]) or matches(text, topic):

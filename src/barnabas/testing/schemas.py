@@ -61,7 +61,8 @@ class Schemas:
         Args:
             schema: its text, its JSON as a dict, or the `Path` of an .avsc, .proto or .json file.
             schema_type: AVRO, PROTOBUF or JSON; by default inferred from the suffix or the content.
-            references: name -> a subject, whose latest version is used.
+            references: the schemas that this one refers to, as a dict from reference name to subject. Each
+                subject's latest version is used.
         """
         given = _schema(schema)
         pairs = arguments.pairs("references", references)
@@ -98,9 +99,10 @@ class Schemas:
         message: str | None = None,
         **options: Any,
     ) -> None:
-        """Encode values with the latest schema of `subject`, by default TOPIC-value, and write them.
+        """Encode values with the latest schema of `subject`, and write them to a topic.
 
-        The other arguments are those of `KafkaBroker.produce`. None is a tombstone.
+        `subject` defaults to the topic's name plus `-value`. A value of None is written as a tombstone.
+        Further keyword arguments are passed to `KafkaBroker.produce`.
         """
         subject = subject or f"{arguments.topic_name('topic', topic)}-value"
         encoded = iter(self._encode(subject, (one for one in values if one is not None), message))

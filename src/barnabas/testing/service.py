@@ -111,7 +111,7 @@ class Service:
         self._end(is_kill=True)
 
     def restart(self) -> None:
-        """Start the service again, after `stop` if it is still running."""
+        """Stop the service if it is running, and start it again."""
         self.stop()
         self._start()
 

@@ -85,7 +85,10 @@ class StoredConfigs:
             self._written.remove((node, resource, key))
 
     def _store(self, node: Node, resource: str, key: str, text: str | None) -> None:
-        """Set a dynamic config, or delete it for None, and wait until the brokers that it affects know."""
+        """Set a dynamic config to `text`, or delete it if `text` is None.
+
+        Then wait until each running broker that it applies to has seen the change.
+        """
         operation = configs.Operation.DELETE if text is None else configs.Operation.SET
         change = configs.Alteration(operation=operation, name=key, value=text)
         try:

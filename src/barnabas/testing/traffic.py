@@ -22,7 +22,8 @@ _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
 """The most topics, groups and consumer positions that a test broker remembers for its failure report.
 
-The report shows far fewer, but it is not known in advance which ones, and it needs their whole activity.
+The report shows far fewer. But the broker cannot know in advance which ones it will show, so it has to track
+all of them from the start.
 """
 
 _RANGES_MAX: Final = 5
@@ -97,7 +98,7 @@ class Used:
         return name
 
     def clear(self) -> None:
-        """Start the next test: the names used so far now belong to earlier tests."""
+        """Mark all topics and groups used so far as used by earlier tests. Call this between tests."""
         for key in list(self.now):
             keep(self._earlier, key, None, _TRACKED_MAX)
         self.now = {}
@@ -173,7 +174,11 @@ class RecentTraffic:
         return {key: asdict(self._readers[key]) for key in list(self._readers)[-_KEPT_MAX:]}
 
     def state(self, image: MetadataImage) -> dict[str, Any]:
-        """Return the recent errors, fetches and used topics and groups as JSON values, for a report."""
+        """Return the clients' recent activity as JSON values, for a failure report.
+
+        It consists of their errors, their fetches, the topics and groups that they used, and the cases in
+        which this broker was more lenient than Apache Kafka.
+        """
         for name in list(self._topic_ids):
             self._check_topic(name, image)
         return {
@@ -195,7 +200,10 @@ class RecentTraffic:
                 self._positions[reader.client_id, *partition] = reader.received[-1][1]
 
     def clear(self) -> None:
-        """Begin the next test: forget errors and closed connections. Open connections keep their history."""
+        """Forget the errors and the closed connections of earlier tests, before the next test starts.
+
+        The recorded fetches of open connections are kept.
+        """
         self.errors, self.leniencies, self._positions = {}, {}, {}
         self.used.clear()
         self._forget_closed()

@@ -16,7 +16,10 @@ from urllib.parse import quote
 
 _VALUE_BYTES_MAX: Final = 64 * 1024
 _FIELDS_CHARS_MAX: Final = 500
-"""The most characters of field hashes per value, so that 50,000 records fit in a history of 32 MB."""
+"""The longest text that the hashes of one record's JSON fields may take up. Longer text is left out.
+
+The limit lets 50,000 records fit in a history file of 32 MB.
+"""
 
 
 def short_hash(data: bytes) -> str:

@@ -134,7 +134,7 @@ class Runs:
         """After the command has ended, stop the services and gather the results from all brokers.
 
         This sets `is_hit` (whether the fault affected a request), `seen` (the request counts) and `histories`
-        (the recorded events). It also loads the reports of the brokers that the command started into `trial`.
+        (the recorded events). If the command started brokers of its own, their reports are stored in `trial`.
         """
         for service in kafka.hooks.services:
             service.stop()
@@ -180,7 +180,10 @@ class Runs:
 
 
 class Reruns:
-    """Reruns the command without a terminal, from any thread. Closing it ends the runs in progress."""
+    """Reruns the command of `barnabas run` without a terminal. Any thread may start a run.
+
+    `close` ends the runs that are in progress.
+    """
 
     def __init__(self, runs: Runs, arguments: Sequence[str], timeout_s: float) -> None:
         self._runs, self._arguments, self._timeout_s = runs, arguments, timeout_s

@@ -248,7 +248,11 @@ class Explorations:
             return self._step(test)
 
     def poll(self, may_end_early: bool = True) -> str | None:
-        """Return why the library should interrupt the run and report it as failed, or None."""
+        """Return a reason to interrupt the test's current run, or None if the run should go on.
+
+        The reason is that the run has exceeded its time limit or, with `may_end_early`, that its result is
+        already certain. The test library then reports the run as failed.
+        """
         with self._lock:
             _, run = self._current()
             if now_s() - run.began_s > run.limit_s:

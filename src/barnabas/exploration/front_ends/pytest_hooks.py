@@ -189,8 +189,8 @@ class Rerunner(Injector):
         """Whether to install the fault as soon as the broker starts, and not just for the test function.
 
         Fixtures may already run the service and write its input, so most faults must be active during setup.
-        The exception is a fault that hits a single request, has no topic or group filter, and is one that
-        clients retry, such as a dropped response.
+        The exception is a fault that clients retry, such as a dropped response, if it hits a single request
+        and has no topic or group filter.
         """
         return self.fault is not None and not self.fault.counts_all_requests
 
@@ -401,7 +401,10 @@ class Explorer(Rerunner):
         return bool(item.get_closest_marker("no_kafka_explore")) or super()._is_exempt(item)
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
-        """Rerun a test with one fault at a time, within the budget, and fail it if one breaks it."""
+        """Rerun a passed test with each planned fault, up to the budget of runs.
+
+        Mark the test as failed if the exploration fails, for example because a fault exposed a bug.
+        """
         arguments, left_out, lead = self.arguments, self.left_out, ["\n"]
         marked, options = _accepted_by_markers(item), self._options_of(item)
 

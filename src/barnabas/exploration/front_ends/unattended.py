@@ -50,9 +50,10 @@ def run_unattended(
     timeout_s: float,
     why_end: Callable[[], str | None] = lambda: None,
 ) -> tuple[str | None, str]:
-    """Run a command without input; return why it failed (or None), and the end of its output.
+    """Run a command with no standard input. Return why it failed (None if it passed) and its last output.
 
-    The time limit, a reason from `why_end`, or a signal to this process kills the command's process group.
+    The command's process group is killed if `timeout_s` passes, if `why_end` returns a reason, or if this
+    process gets a stop signal.
     """
     with tempfile.TemporaryFile() as output, exiting_at_stop_signals():
         try:

@@ -25,8 +25,8 @@ _KEY: Final = attrgetter("key")
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
     """Return how a run's output differs from that of a run without a fault.
 
-    The list is empty if the service may not have finished its work. That exception does not apply to a fault
-    that writes a backlog of extra input records, whose output is checked separately.
+    The list is empty if the service may not have finished its work. Faults that write a backlog of extra
+    input records are different: their output is checked separately, whether or not the service has finished.
 
     Args:
         set_aside: a note such as "what is missing went to orders-dlq" if dead letters explain all missing

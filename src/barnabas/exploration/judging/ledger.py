@@ -25,7 +25,7 @@ from barnabas.testing.events import Event, Kind
 _JOIN_MS: Final = 2_000
 """How long a JoinGroup must go without a response before the client counts as blocked by the broker.
 
-A client that leaves its group sooner is assumed to have left for its own reasons.
+If the client leaves its group sooner, the wait for the response is assumed not to be why it left.
 """
 
 _SESSION_MS_MIN: Final = 6_000
@@ -114,7 +114,7 @@ class Ledger:
 
     @cached_property
     def committers(self) -> list[str]:
-        """The service's groups that commit offsets in the baseline."""
+        """The service's consumer groups that commit offsets in the run without a fault."""
         return [group for group in self.roles.groups if self.base.group(group).is_committer]
 
     @cached_property
@@ -354,13 +354,16 @@ class Ledger:
         return next((commit for commit in commits if commit.group in groups and commit.topic in topics), None)
 
     def departure(self, group: str) -> Event | None:
-        """Return the event at which a member left a group after the fault, if no member joined afterwards."""
+        """Return the event at which a member left a group after the fault hit.
+
+        Return None if no member left after the fault, or if a member joined after the last one left.
+        """
         last = self.history.last_move(group)
         return last if last and last.kind == "left" and self.hit and last.number > self.hit.number else None
 
     @cached_property
     def waiting_group(self) -> str | None:
-        """A consumer group whose rebalance was still blocked when the test ended, or until shortly before.
+        """A consumer group whose rebalance was blocked until the test ended or almost ended, or None.
 
         This happens when a client comes back with a new member id. The broker then delays its JoinGroup until
         the old member's session times out, which can take longer than the test waits.

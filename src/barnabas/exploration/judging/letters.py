@@ -51,9 +51,11 @@ def detours(run: Ledger) -> set[str]:
     """Return the topics and tables to which the service may have diverted input that it failed to process.
 
     Examples are a retry topic and an error table. A topic counts if it has more records than in the run
-    without a fault. A table counts if it has new rows although the service normally does not write to it, and
-    is returned as "table NAME". A normally unused topic or table is left out if a search found that nothing
-    in it refers to an input record.
+    without a fault. A table counts if it has new rows although the service normally does not write to it. A
+    table is returned as "table NAME".
+
+    Exploration may have searched a normally unused topic or table for the input records. If nothing in it
+    refers to one, it is left out.
     """
     unrelated = [quote for quote in run.outcome.quotes if not quote.count]
     topics = run.surplus.keys() - {

@@ -1,8 +1,10 @@
 """Computes each table's expected content, called its *norm*, and how a run differs from it.
 
-The norm is what the runs without a fault agree on. A column that differs between them is ignored, and so is a
-table in which they write different numbers of rows. If a table always ends with the same size, all its rows
-are compared. If the test never empties it, only the rows that each run wrote are compared.
+The norm is what the runs without a fault agree on. A column whose values differ between those runs is left
+out of the rows. If the runs still disagree on a table's rows, only the number of rows written is checked.
+
+If a table has the same size at the end of each of those runs, all its rows are compared. Otherwise, as when
+the test never empties the table, only the rows that each run wrote are compared.
 """
 
 from __future__ import annotations
@@ -196,7 +198,11 @@ def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list
 
 
 def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
-    """Exclude from a table's expected content the rows that appear even without input, as from a timer."""
+    """Return a table's expected content (`norm`) without the rows that do not depend on the service's input.
+
+    A timer may write such rows, for example. They are found in `starved`, the table snapshots of a run in
+    which the service was given no input.
+    """
     if not (norm.is_written and norm.changes_by(starved)):
         return norm
     found = _difference(norm, starved)
@@ -259,8 +265,9 @@ def _counter(norm: Norm) -> str:
 
 
 def _without_shifts(norm: Norm, run: Readings) -> TableDifference:
-    """Compare a table with its expected content, ignoring a column of auto-increment ids if necessary. One
-    lost or repeated row shifts all later ids, which must not make those rows count as wrong.
+    """Compare a table with its expected content, ignoring a column of auto-increment ids if necessary.
+
+    One lost or repeated row shifts the ids of all later rows. Those later rows must not count as wrong.
     """
     found = _difference(norm, run)
     if not ((found.changed or found.new) and (counter := _counter(norm))):

@@ -77,7 +77,7 @@ class OutcomeEntry:
 
     @cached_property
     def doubt(self) -> str:
-        """Why a lost write might go unnoticed when this run's tables and HTTP requests are compared, or "".
+        """The reason why comparing this run's tables and HTTP requests could miss a lost write, or "".
 
         For example, a table could not be read, or it already had its expected rows before the run.
         """
@@ -169,7 +169,7 @@ class OutcomeEntry:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the service writes tables or sends HTTP requests, and no expected one is missing."""
+        """Whether this run has all the expected table rows and HTTP requests. False if none are expected."""
         return bool(self.written) and not self.doubt and not any(found.lacking for found in self.differences)
 
     @cached_property

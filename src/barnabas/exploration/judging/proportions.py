@@ -66,9 +66,11 @@ def _is_close(first: float, second: float) -> bool:
 def disproportions(events: Iterable[Event]) -> list[Disproportion] | None:
     """Return the counts and sums in the output that did not grow in proportion to the extra input records.
 
-    Exploration sends those records, after two trial rounds that show how much one record adds. Return None if
-    there is nothing to judge by: the rounds are missing, a database could not be read, or no count or sum
-    changed steadily in them.
+    Some faults send the service extra copies of the test's input records. Two small trial rounds come first,
+    and show how much one copy adds to each count or sum.
+
+    Return None if there is nothing to judge by. That is so if the trial rounds are missing, if a database
+    could not be read, or if no count or sum changed by the same amount in both rounds.
     """
     readings, progress, rounds, copies = Readings(), Progress({}), [], 0
     for event in events:

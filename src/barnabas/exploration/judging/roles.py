@@ -76,7 +76,7 @@ class Roles:
 
     @property
     def groups(self) -> list[str]:
-        """The service's groups."""
+        """The consumer groups of the service under test."""
         return list(dict.fromkeys(group for groups in self.readers.values() for group in sorted(groups)))
 
     @property
@@ -92,7 +92,10 @@ class Roles:
         return [topic for topic, readers in self.readers.items() if not readers.isdisjoint(groups)]
 
     def only_reads(self, store: str) -> bool:
-        """Whether the user says that a database or another server is input for the service."""
+        """Whether the user has given the role `input` to a database or another server.
+
+        That role says that the service only reads from the server, so no writes are expected there.
+        """
         return bool(_given_role(self.given, store, INPUT))
 
     def is_table(self, topic: str) -> bool:
@@ -120,7 +123,10 @@ def _sender_of(event: Event, given: GivenRoles, *, has_listener: bool) -> str:
 
 
 class _Known:
-    """What the user's options and the testing library say about who owns each group and topic."""
+    """Which groups and topics are known to be the service's or the test's, without guessing.
+
+    This comes from the user's options and from the testing library.
+    """
 
     def __init__(self, history: History, given: GivenRoles) -> None:
         self.has_listener = any(event.is_service for event in history.events)
@@ -258,12 +264,14 @@ class _Flow:
         return [event for event in self._history.on_topic(topic, "assigned") if event.group == group]
 
     def _is_retry_topic(self, group: str, first: Event, progress: Progress) -> bool:
-        """Whether a topic is a group's retry topic, where it writes failed input to read it again.
+        """Whether a topic is a group's retry topic, where the service puts failed input to read it again.
 
-        `first` is the topic's first batch. The group must already be assigned the topic at that point, and
-        have uncommitted input. Then either the batch contains one of the group's input records, or the topic
-        and the input have the same consumer and the batch comes from the producer of the service's other
-        output.
+        `first` is the topic's first batch. When it was written, the group must already have been assigned the
+        topic, and must have had uncommitted input. One of two signs must also hold:
+
+        - The batch contains one of the group's input records.
+        - The same member reads the topic and the input, and the batch's producer also writes other output of
+          the service.
         """
         lookups = self._lookups(group, first.topic)
         members, records = self._pending(group, first, progress)
@@ -298,8 +306,9 @@ class _Flow:
     def _is_next_input(self, first: Event) -> bool:
         """Whether a topic is another input that the test writes, and not an output of the service.
 
-        `first` is the topic's first batch. The question arises if that batch was written while no consumer
-        had uncommitted input, so that no input record seems to have caused it.
+        `first` is the topic's first batch. This is called if the service had no uncommitted input when that
+        batch was written. No input record then seems to have caused the batch, so the test may have written
+        it.
         """
         readers = self._history.groups_by_topic.get(first.topic, set())
         readers = {group for group in readers if self._known.groups.get(group) != TEST}
@@ -314,10 +323,10 @@ class _Flow:
     def _drop_checking_consumers(self) -> None:
         """Remove from `causes` the consumer groups that seem to belong to the test and only check the output.
 
-        `causes` starts by attributing each topic to every group that was reading when the topic got its first
-        record. This keeps the groups that are known to be the service's. If none is known, it keeps those
-        that commit offsets or read an input topic. A topic that would be left without a group keeps all its
-        groups.
+        `causes` maps each topic to the groups whose input may have caused its records. At first, these are
+        all groups that were reading when the topic got its first record. Only the groups that are known to be
+        the service's are kept. If no group is known to be, the groups that commit offsets or read an input
+        topic are kept. A topic's entry is left unchanged if it would otherwise become empty.
         """
         active = {group for group, role in self._known.groups.items() if role == SERVICE}
         if not active:
@@ -343,12 +352,15 @@ def _commits_while_running(history: History, topic: str) -> bool:
 
 
 def _is_written_by_caller(history: History, topic: str) -> bool:
-    """Guess from the timing of its database or HTTP calls whether the service is a topic's producer.
+    """Guess whether the service is a topic's producer, from the timing of its database or HTTP calls.
 
-    A service that polls a database and publishes the rows makes a call shortly before each write to the
-    topic, and none after the topic's last record is delivered. A consumer that writes to a database can show
-    the same timing. So if tables are observed, there is one more condition: rows must have appeared in them
-    before the first call that followed a delivery.
+    Consider a service that polls a database and publishes the rows. It makes a call shortly before each write
+    to the topic. After the topic's last record is delivered, it makes only background calls, such as health
+    checks.
+
+    A service that consumes the topic and writes to a database can show the same timing. So if table snapshots
+    were taken, there is one more condition. Rows must have been added to the tables before the first call
+    that followed a delivery.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:

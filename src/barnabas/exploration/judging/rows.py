@@ -86,9 +86,9 @@ class _Partition:
 
 
 def has_records(history: History, topic: str) -> bool:
-    """Whether the history knows the key and offset of every record of a topic.
+    """Whether a run's recorded events give the key and offset of every record of a topic.
 
-    It does not if a fault inserted records into the topic, because they shift the offsets of the others.
+    They do not if a fault inserted records into the topic, because that shifts the offsets of the others.
     """
     if topic not in history.records or history.on_topic(topic, "inserted"):
         return False

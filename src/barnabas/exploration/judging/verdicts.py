@@ -1,6 +1,7 @@
 """Runs all checks on a test run, and classifies it: it shows a bug, differs, is safe, or cannot be judged.
 
-The evidence is the recorded events. A failed test only confirms behaviour that could otherwise be correct.
+The checks rely on the recorded events, and not on whether the test passed. The test's result matters for
+behaviour that is not always wrong, such as duplicate output. That is a bug only if the test fails.
 """
 
 from __future__ import annotations
@@ -232,9 +233,10 @@ def _why_replay_shows_nothing(run: Ledger) -> str:
 
 
 def _why_not_safe(run: Ledger) -> str:
-    """Return why a run cannot be called safe, although it shows no bug and no changed output, or "".
+    """Return why a run does not prove the service correct, although it shows no bug and no changed output.
 
-    For example, the run may have ended before the service had finished its work.
+    For example, the run may have ended before the service had finished its work. Return "" if there is no
+    such reason.
     """
     if run.base.service.is_awaited and not run.service.is_awaited:
         return "the run ended before the service had finished its work"
@@ -314,7 +316,7 @@ def _has_stopped(run: Ledger) -> bool:
 
 
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
-    """Return a "not judged" result if a run found nothing wrong, but has too little evidence to be safe.
+    """Return a "not judged" result if a run found no bug, but gives too little evidence to rule one out.
 
     Return None if the evidence is enough.
     """
@@ -335,8 +337,10 @@ def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | N
 def _clearance(
     run: Ledger, results: Mapping[str, Result], established: Causes, uncertain: Sequence[Difference]
 ) -> Clearance:
-    """Classify a run that showed no bug as safe, different or not judged. It is safe if the service finished
-    with the same output as without a fault, and a bug would have been visible.
+    """Classify a run that showed no bug: it is safe, its output differs, or it cannot be judged.
+
+    A run is safe if two things hold. The service finished with the same output as without a fault. And if the
+    service had a bug, the run would have shown it.
     """
     is_waiting = run.fault.spec.is_retried and run.waiting_group and not run.service.is_settled
     if run.has_failed and is_waiting and (excuse := _excuse(run)):
@@ -422,7 +426,8 @@ def counterparts(
 
     Return a pair for each history in `runs` that the fault hit: that history, and its matches in `baselines`.
     There can be several matches, because a test command can start many brokers, and it is not always clear
-    which belong to the same test. A history gets no matches if it or one of them is truncated.
+    which belong to the same test. The list of matches is empty if the history is truncated, or if any match
+    is.
     """
     pairs = []
     for run in runs:

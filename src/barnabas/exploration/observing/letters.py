@@ -11,7 +11,10 @@ from typing import Final
 from barnabas.testing.outcome.rows import NOW, columns_of, text_of
 
 _DISTINCTIVE_CHARS_MIN: Final = 3
-"""A key or value shorter than this must match a whole field, because any text may contain a "1"."""
+"""The shortest record key or value that is searched for as a substring of a dead letter.
+
+A shorter one must equal a whole field, because a text such as "1" can occur anywhere by chance.
+"""
 
 
 def _fields(value: object, now: datetime) -> set[str]:
@@ -53,7 +56,7 @@ class Letter:
     def may_refer_to(self, record: Original) -> bool:
         """Whether this dead letter may be about an input record.
 
-        It may if it shares a word with the record or names the record's position. A binary record can never
-        be ruled out.
+        It may if it contains a word from the record's key or value, or names the record's topic and offset.
+        The result is always True for a record with a binary value.
         """
         return record.is_binary or record.position <= self._words or not record.words.isdisjoint(self._words)

@@ -40,9 +40,9 @@ def _marked_text(text: str, mark: int) -> str:
 
 
 def _marked_bytes(data: bytes | None, mark: int) -> bytes | None:
-    """Put the unique number `mark` into a key, value or header, if that is a plain word.
+    """Put the unique number `mark` into a record's key, value or header, if it is a word such as `order-7`.
 
-    Other data is left unchanged, because its reader expects a format.
+    Other data is returned unchanged, because the consumer may need it in a particular format.
     """
     if data and re.fullmatch(rb"[\w.:@-]+", data):
         return _marked_text(data.decode(), mark).encode()

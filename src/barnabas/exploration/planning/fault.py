@@ -40,8 +40,8 @@ SERVICE_KINDS: Final = tuple(
 )
 """The kinds of fault that a broker cannot inject alone, such as `crash` and `calls`.
 
-They need a proxy, or control over the service under test. The list includes kinds that only exploration can
-inject, and a test cannot.
+They need a proxy, or control over the service under test. Some of them can be injected only by exploration,
+and not by a test's own code.
 """
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
@@ -79,9 +79,9 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
 def _names(given: str, own: str, is_pattern: bool) -> bool:
     """Whether a name in the user's `accept` list (`given`) matches a fault's topic, group or server (`own`).
 
-    `is_pattern` says that the whole `accept` entry ended in `*`, which the caller has removed. An empty
-    `given` then matches any name. The removed `*` may also have been the end of a name, so `orders-` then
-    matches `orders-*`.
+    `is_pattern` says that the `accept` entry ended in `*`, and that the caller has removed that `*`. An empty
+    `given` then matches any name. The `*` may also have been part of a name such as `orders-*`. So a `given`
+    of `orders-` then matches an `own` of `orders-*`.
     """
     return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
 
@@ -143,8 +143,8 @@ class Fault:
     def may_stop_application(self) -> bool:
         """Whether a test may fail under this fault even though the application is correct.
 
-        For example, an application may rightly stop when the broker refuses its output. It is expected to
-        cope with errors that clients retry, and with unusual input.
+        For example, a correct application may stop when the broker refuses its output. The result is False
+        for errors that clients retry and for unusual input, because the application must cope with those.
         """
         return not (self.spec.is_retried or self.spec.changes_input)
 
@@ -155,10 +155,10 @@ class Fault:
 
     @property
     def counts_all_requests(self) -> bool:
-        """Whether the fault picks its one request by counting all requests of its API, in any topic or group.
+        """Whether the fault hits just the Nth request of its API, whatever that request's topic or group.
 
-        This holds for a fault that clients retry, hits a single request, and has no topic or group filter.
-        Test brokers of Barnabas 0.5.0 support only such faults.
+        This is so if clients retry after the fault, it hits a single request, and it has no topic or group
+        filter. Test brokers of Barnabas 0.5.0 support only such faults.
         """
         return self.kind == REQUESTS and not (self.topic or self.group or self.is_lasting)
 

@@ -22,9 +22,10 @@ from barnabas.testing.kinds import ACTIONS
 
 _SHORT_HOLD: Final = ("2",)
 _LONG_HOLD: Final = ("6",)
-"""The arguments of a fault that delays the service's output or calls: the delay in seconds.
+"""The `arguments` of a fault that delays the service's output or calls for a long time.
 
-It outlasts the default auto.commit.interval.ms, so that an automatic commit falls within it.
+The only argument is the delay in seconds. It exceeds the default auto.commit.interval.ms, so that an
+automatic commit happens during the delay.
 """
 
 _PROMPT_MS: Final = 1_500

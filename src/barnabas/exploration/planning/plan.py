@@ -101,8 +101,11 @@ class Scope:
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request should get no fault, because the test sent it and not the service.
 
-        This is always False if the user has named the topics or clients that get faults. If exploration can
-        only guess which clients are the test's, it exempts just the requests that write the service's input.
+        Sometimes exploration has to guess which clients are the test's. It then spares only the requests that
+        write the service's input topics.
+
+        No request is spared if the user has named the topics or clients that get faults. Nor is any spared if
+        exploration has to guess and the only kind of fault is `requests`.
         """
         roles = roles_of(base, self.roles)
         if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):

@@ -24,10 +24,11 @@ UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _REPEATS: Final = (How.REPEATED, How.REPLAYED)
 _VALID_INPUT: Final = ("aborted", "gaps", "partitions")
-"""The kinds of fault whose input is valid: aborted transactions, offset gaps and extra partitions.
+"""The kinds of fault that give the service valid input: aborted transactions, offset gaps, extra partitions.
 
-They make no request fail. So an `accept` entry that allows a difference after a failure, such as repeated
-output, does not apply to them. The entry must have a `kind` qualifier, or the label `differs`.
+These faults make no request fail. A user who accepts a difference after a failure, such as repeated output,
+has therefore not accepted it for these faults. An `accept` entry applies to them only if it has a `kind`
+qualifier or the label `differs`.
 """
 
 _QUALIFIERS: Final = {
@@ -58,7 +59,7 @@ class Name(NamedTuple):
 def parse_acceptance(text: str) -> Name | None:
     """Parse an `accept` entry that has qualifiers, such as `repeated,topic=invoices`, or raise ValueError.
 
-    Return None for the two other forms of entry: a bare bug label such as `lost`, and a fault.
+    Return None if the entry is a bare bug label such as `lost`, or a fault such as `drop_response:Produce`.
     """
     label, *qualifiers = text.split(",")
     if label not in _QUALIFIERS or text in CAUSES:
@@ -160,10 +161,11 @@ def is_wider(text: str, covered: Name) -> bool:
 
 
 def gap_name(fault: Fault) -> Name:
-    """Return the `accept` entry that tolerates having no conclusive run for a kind of fault at one target.
+    """Return the `accept` entry that lets one kind of fault stay unchecked at one topic, group or server.
 
-    The target is a topic, group or server, as in `unjudged,kind=crash,target=billing`. The entry has no
-    target for the kind `requests`, which comprises the faults that clients retry.
+    The entry is needed if no run of that kind could be judged there. An example is
+    `unjudged,kind=crash,target=billing`. For the kind `requests`, which is the faults that clients retry, the
+    entry has no `target`.
     """
     target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
     return Name.of(UNJUDGED, kind=fault.kind, target=target)

@@ -189,7 +189,8 @@ def _is_fault(acceptance: str) -> bool:
 def check_acceptance(text: str) -> str:
     """Validate an entry of the user's `accept` list and return it, or raise ValueError.
 
-    It may name a kind of bug, a fault, a fault ending in `*`, a difference, or something left unchecked.
+    An entry names a kind of bug, a difference in output, something that could not be checked, or a fault. A
+    fault may end in the wildcard `*`.
     """
     if _is_fault(text):
         fault = Fault.parse(text.removesuffix("*"), is_pattern=True)
@@ -280,7 +281,7 @@ def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str
 
 
 def _covering_all(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the `accept` entries that allow a bug whichever tables or topics it affects.
+    """Return the `accept` entries that allow a bug as a whole, and not just in one table or topic.
 
     These are bare bug labels such as `lost`, and entries that name the fault that exposed the bug.
     """

@@ -59,16 +59,16 @@ class Item:
 class Gate:
     """Decides whether an exploration passes, by matching its results against the user's `accept` list.
 
-    There are three kinds of result: bugs, differences in output, and *gaps*, which are things that could not
-    be checked.
+    There are three kinds of result: bugs, differences in output, and *gaps*. A gap is something that could
+    not be checked, in one of three ways:
 
-    A fault whose run could not be judged is normally a gap. The exception is a fault that did no harm, if
-    other faults of its kind checked the same guarantees at the same topic, group or server.
+    - No run of one kind of fault could be judged at some topic, group or server.
+    - Some runs of that kind could be judged there, but the run of one fault could not. This is not a gap if
+      that fault did no harm and the other runs checked the same guarantees.
+    - No run can check it, such as a table whose rows differ in every run.
 
     Attributes:
-        gaps: the things that could not be checked. They are each kind of fault without a judged run at some
-            topic, group or server; each other fault whose run could not be judged; and anything that no run
-            can check.
+        gaps: the things that could not be checked.
         used: the `accept` entries that allow a difference or a gap.
         covered: pairs of an `accept` entry and the name of a difference or gap that it allows.
     """

@@ -13,7 +13,10 @@ _LOG_INTERVAL_S: Final = 30
 
 
 class ProgressLine:
-    """Rewrites one line of a terminal. Without a terminal, it shows a line now and then."""
+    """Shows an exploration's progress by overwriting one line of the terminal.
+
+    Without a terminal, it prints a new line at most once per `_LOG_INTERVAL_S`.
+    """
 
     def __init__(self, show: Callable[[str], None], terminal: TextIO | None) -> None:
         self._show, self._terminal = show, terminal

@@ -162,8 +162,9 @@ class Summary:
     def _offered_for(self, fault: Fault) -> list[Name]:
         """Return the `accept` entries to suggest for the bug that a fault exposed.
 
-        Only behaviour that may be intended, such as duplicates, gets a suggestion. It gets none if it was
-        reported because it made the test fail, since that shows that it is not intended.
+        An entry is suggested only for behaviour that may be intended, such as duplicates. None is suggested
+        for behaviour that counts as a bug only because the test failed. The failure shows that it is not
+        intended.
         """
         parts = named_parts(fault, self.findings.verdicts[fault])
         return [

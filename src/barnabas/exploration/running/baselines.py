@@ -16,10 +16,10 @@ from barnabas.exploration.running.expectation import Expectation, why_unread, wi
 _TRIES: Final = 3
 _GLANCE_S: Final = 3
 _SEARCH_S: Final = 20
-"""The most time that table snapshots may add to a test's body, if the test seems to delete the rows.
+"""The most time that table snapshots may add to a test that seems to empty its tables before it ends.
 
-The snapshots are taken during the test, to see the service's rows before they are deleted. Other tests get
-the shorter limit `_GLANCE_S`.
+The snapshots are taken during the test, to see the service's rows before the test deletes them. Other tests
+get the shorter limit `_GLANCE_S`.
 """
 
 

@@ -23,9 +23,9 @@ from barnabas.testing.outcome.tables import UnreadableError
 
 _COMMIT_WAIT_S: Final = 1
 _CLEANUP_MS: Final = 1_000
-"""How long a test is assumed to take, at most, to empty its tables at the end of its body.
+"""The longest time that a test is assumed to need to empty its tables at the end of its body.
 
-An older snapshot of the tables is taken to show them before that cleanup.
+A snapshot from more than this long before the end is assumed to show the tables before that cleanup.
 """
 
 

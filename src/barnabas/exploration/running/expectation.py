@@ -93,7 +93,10 @@ def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> lis
 
 
 def with_starved(base: History, starved: Sequence[History]) -> History:
-    """Return a copy of a fault-free history that also knows what the service writes when it gets no input."""
+    """Return a copy of the fault-free history `base`, with the table snapshots of the `starved` runs added.
+
+    In those runs the service was given no input. So they show which rows it writes regardless of input.
+    """
     result = History(base.recorded, base.fixture)
     result.repeats = base.repeats
     result.starved = [

@@ -71,10 +71,10 @@ _CHANCES_MAX: Final = 3
 _STAYED_AWAY_MS: Final = 5_000
 
 _REQUEST_RUNS_MIN: Final = 5
-"""The lowest limit on the number of runs for faults in Kafka requests, such as a dropped response.
+"""The minimum share of the run budget, in runs, for faults in Kafka requests, such as a dropped response.
 
-These faults get only a share of the budget of runs. This many runs are enough to try each of them at the
-first request of each API.
+These faults are numerous, so `_within` caps their runs, but never below this number. It is enough to try each
+of these faults on the first request of each API.
 """
 
 
@@ -114,10 +114,11 @@ def _count(histories: Sequence[History], topic: str) -> int:
 
 
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
-    """Return a key for each violation, by which it is recognised when it recurs in a second run.
+    """Return a key for each violation, so that the violations of two runs can be matched.
 
-    The key is normally the bug's label. Labels that differ only by timing, such as `early_commit` and `lost`,
-    share a key. So do the other violations that count only because the test failed.
+    The key is normally the bug's label. But timing decides whether a commit that comes too early is labelled
+    `early_commit`, `commit_ahead` or `lost`, so these three share one key. All other violations that count
+    only because the test failed share a second key.
     """
     return {
         OF_AN_EARLY_COMMIT
@@ -130,9 +131,11 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
 def _stopper(fault: Fault) -> str:
     """Return a key that is equal for faults that show the application the same kind of error.
 
-    The search remembers by this key which errors make the application stop for good, so that later runs need
-    not wait for it to recover. The key is the API for a fault that clients retry. Otherwise it is the name of
-    the fault, or of the fault of which it is a variant.
+    For a fault that clients retry, the key is the Kafka API. For a variant of another fault, it is that other
+    fault's name. Otherwise it is the fault's own name.
+
+    The search remembers the keys after which the application stopped for good. A later run with the same key
+    then need not wait for the application to recover.
     """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return (*api, *fault.spec.variant_of, fault.method)[0]
@@ -158,9 +161,9 @@ def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
 def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
     """Choose at most `budget` of the planned runs, keeping their order.
 
-    Faults in Kafka requests, such as a dropped response, are numerous, and must not displace other kinds,
-    such as a crash. So if other kinds are planned, their runs are subtracted from the budget first. Request
-    faults get at most a quarter of the rest, or `_REQUEST_RUNS_MIN` runs if that is more.
+    Faults in Kafka requests, such as a dropped response, are numerous. They must not displace other kinds of
+    fault, such as a crash. So if other kinds are planned, the runs for those are subtracted from the budget
+    first. Request faults get at most a quarter of the rest, or `_REQUEST_RUNS_MIN` runs if that is more.
     """
     of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
     others = len(runs) - len(of_requests)

@@ -36,7 +36,11 @@ if TYPE_CHECKING:
 
 _BROKER_IS_DOWN: Final = (ClientError, NoBrokerError, RuntimeError, TimeoutError)
 _LETTERS_MAX: Final = 500
-"""Dead letters are not matched to input records if there are more than this many of either."""
+"""The limit on the search for input records in a topic or table that may hold dead letters.
+
+The search is skipped if there are more input records than this, or more possible dead letters in that topic
+or table.
+"""
 
 
 class Settling:
@@ -150,7 +154,7 @@ class Settling:
             stage.kafka.hooks.calls.is_recording = False
 
     def _ask_for_commit(self, rules: ExitStack) -> None:
-        """Trigger a rebalance, to make a group retry its failed last offset commit once all its work is done.
+        """Trigger a rebalance if a group has done all its work, but its last offset commit was refused.
 
         KafkaJS retries a failed commit only when the next record arrives. Until then it has lag, and looks
         like a consumer that hangs. A rebalance tells the two apart, because only a live consumer rejoins and
@@ -230,7 +234,7 @@ class Settling:
 
 
 def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
-    """Find out which input records (`originals`) the possible dead letters in one topic or table contain.
+    """Search the possible dead letters (`letters`) of one topic or table for the input records (`originals`).
 
     `place` is the event that names the topic or table. Return a copy of it with two fields set. `records`
     lists the input records whose value or key appears in one of `letters`. `count` is the number of `letters`

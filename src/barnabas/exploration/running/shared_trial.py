@@ -144,7 +144,7 @@ class SharedTrial:
 
     @contextmanager
     def including(self, kafka: KafkaBase) -> Iterator[None]:
-        """Count a broker's requests and inject the run's fault for the duration of a `with` block."""
+        """During a `with` block, inject the run's fault into the broker `kafka`, and count its requests."""
         self.add(kafka)
         try:
             yield

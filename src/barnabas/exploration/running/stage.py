@@ -21,7 +21,9 @@ _POLL_S: Final = 0.01
 
 
 class Stage:
-    """Reads the events of one broker or cluster as they are recorded, and waits for them. Thread-safe.
+    """A live view of the events that one broker or cluster records during a test run. Thread-safe.
+
+    Callers can read the events so far, and wait until a condition is true.
 
     Attributes:
         is_over: set when the run ends, which ends every wait.

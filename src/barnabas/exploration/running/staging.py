@@ -86,11 +86,11 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
 def _lasting_refusal(
     stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
 ) -> Callable[[], None] | None:
-    """Return a function that ends a fault which rejects all Produce requests, once the service gives up.
+    """Return the background step for a fault that keeps rejecting Produce requests.
 
-    The service has given up once it has twice reacted to a rejection by exiting or leaving its group. As long
-    as it only retries, the fault stays, because the service may still drop the record. Return None if the
-    fault rejects only one request.
+    The step ends the fault once the service gives up. The service has given up once it has twice reacted to a
+    rejection by exiting or leaving its group. While the service only retries, the fault stays, because the
+    service may yet drop the record. Return None if the fault rejects only one request.
     """
 
     def has_stopped_twice() -> bool:

@@ -21,10 +21,13 @@ _WATCHDOG_LEAD_S: Final = 5.0
 
 @contextmanager
 def time_limit(seconds: float, fail: Callable[[], NoReturn], last_words: str) -> Iterator[None]:
-    """Call `fail` in the main thread after `seconds`. If that does not end the block, exit with status 1.
+    """Limit a `with` block to `seconds`, and call `fail` in the main thread when that time is up.
+
+    If the block still does not end, the process exits with status 1.
 
     Args:
-        last_words: written to standard error, after the stacks of all threads, before such an exit.
+        last_words: a message for standard error. It is written before such an exit, after the stack traces of
+            all threads.
     """
     grace_s = min(seconds, _GRACE_S)
     with ExitStack() as cleanup:

@@ -21,12 +21,12 @@ _FAULT_MS: Final = 6_000
 """The longest time that a fault is expected to stay active after it first hits a request."""
 
 _PATIENCE_MS: Final = 16_000
-"""How long a service with lag may show no progress once the fault is over."""
+"""How long a service with lag may go without progress, after a fault is over, before it counts as stalled."""
 
 _NO_FAULT_PATIENCE_MS: Final = 7_000
-"""How long a service with lag may show no progress in a run without a fault.
+"""How long a service with lag may go without progress before it counts as stalled, if no fault has hit.
 
-It exceeds the default auto.commit.interval.ms.
+The time exceeds the default auto.commit.interval.ms.
 """
 
 LATE_EFFECT_MS: Final = 6_000
@@ -52,10 +52,10 @@ _ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
 _READING_MS: Final = 500
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 3_000
-"""How long the service counts as stuck after the latest sign that it is in a loop.
+"""How long a service still counts as being in a loop after the loop last repeated.
 
-The signs are a consumer without a group that keeps fetching the same records, and a process that keeps
-exiting.
+Two loops are detected: a consumer without a group that keeps fetching the same records, and a process that
+keeps exiting.
 """
 
 

@@ -133,7 +133,10 @@ def _decompressed(body: bytes, bytes_max: int) -> bytes:
 
 
 class Exchanges:
-    """Pairs the requests and responses of one connection. It never raises or blocks, whatever the input."""
+    """Pairs the HTTP requests on one proxied connection with their responses.
+
+    Its methods never raise or block, even if the traffic is not valid HTTP.
+    """
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests

@@ -22,8 +22,8 @@ READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
 """The longest time that a database call of the service waits for a table snapshot that is in progress.
 
-The service's first call triggers a snapshot, and its other calls are held until that is done. The wait is
-limited because a held call may come from the very function that takes the snapshot.
+The service's first call triggers a snapshot, and its other calls wait until that is done. But the function
+that takes the snapshot may make such a call itself. Without a limit, it would wait for itself.
 """
 
 Rows = Counter[tuple[str, str]]
@@ -127,7 +127,10 @@ class Observers:
         done.set()
 
     def allow_early_readings(self, seconds: float) -> None:
-        """Set the total time that the following calls of `read_early` may take. 0 disables them."""
+        """Set the total time that table snapshots taken with `read_early` may delay the test from now on.
+
+        0 disables those snapshots.
+        """
         self._early_s = seconds
 
     def read_early(self, wait_for_service: Callable[[], object] = lambda: None) -> None:

@@ -13,12 +13,17 @@ from typing import Final
 _READING_S_MAX: Final = 15
 """How long a thread waits for the result of the test library's callback.
 
-It exceeds `observers.READ_TIMEOUT_S`, so that timeout is the one that gets reported.
+It is longer than `observers.READ_TIMEOUT_S`, so that a slow callback is reported as exceeding
+`READ_TIMEOUT_S` and not this limit.
 """
 
 
 class RemoteObserver:
-    """Lets `read` run a callback in a test library, which long-polls with `next`. Thread-safe."""
+    """Reads the service's stored data through a callback in a test library of another language. Thread-safe.
+
+    The library waits in a call of `next`. `read` makes that call return, and the library then runs its
+    callback.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -28,7 +33,7 @@ class RemoteObserver:
         self._is_closed = False
 
     def read(self) -> object:
-        """Ask the test library for a fresh run of its callback, and return the result."""
+        """Make the test library run its callback for reading the service's data, and return the result."""
         with self._changed:
             if self._is_closed:
                 raise RuntimeError(f"the observer {self.name} is closed")

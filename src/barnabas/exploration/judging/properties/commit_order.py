@@ -180,8 +180,8 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:
     """Report an input record whose offset was committed, but whose output was never stored.
 
-    Call this only if the service is known, from the run without a fault, to commit offsets before it writes
-    output. The missing output is then reported as the result of an early commit.
+    The bug is reported as an early commit. So call this only if the run without a fault showed that the
+    service commits offsets before it writes output.
     """
     for row, commit in account.consumed:
         if row.lacks_effect and not row.may_be_merged:

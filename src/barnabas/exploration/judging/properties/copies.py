@@ -32,9 +32,10 @@ ONLY_PROGRESS: Final = "only progress is judged, because the ids of the added re
 
 _LATE_MS: Final = 3_000
 _OVERTAKEN_MIN: Final = 50
-"""How far, in offsets, a busy service must get past a record without output before it may count as lost.
+"""How many offsets a service with lag must be past an input record before that record can count as lost.
 
-A smaller distance may only mean that the service processes records out of order.
+If the service is fewer offsets ahead, it may just be processing records out of order, and the missing output
+may still come.
 """
 
 
@@ -91,8 +92,8 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
     Each of `copies` has a unique id, and `trace` says which of those ids were found in that topic or table.
 
     If the service still had lag at the end of the run, output may merely be late. A record is then returned
-    only if its id is in no output at all, the id of a much later record was found, and its offset was
-    committed more than `_LATE_MS` before the end.
+    only if three things hold. Its id is in no output at all. The id of a much later record was found. And its
+    offset was committed more than `_LATE_MS` before the run ended.
     """
     if end := run.service.unsettled:
         overtaken = _overtaken(run, trace, copies)
@@ -105,11 +106,12 @@ def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> l
     """Return the input records among `copies` that have duplicate output in one output topic or table.
 
     Each of `copies` has a unique id, and `trace` says how often each id was found in that topic or table. An
-    id may appear up to `rows_each` times. That limit comes from the probes, which are a few trial records
-    sent before the fault: it is the most times that a probe's id appears at the end of the run.
+    id that appears more than `rows_each` times has duplicate output.
 
-    A redelivery may have duplicated the probes' output too. So for a redelivered record, the limit is taken
-    from the probes' counts before the fault.
+    `rows_each` is learned from the probes, which are a few trial records sent before the fault. It is the
+    most times that one probe's id appears at the end of the run. But a redelivery may have duplicated the
+    probes' output too. So for a redelivered record, the limit is the most times that one probe's id appeared
+    before the fault.
     """
     counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:

@@ -313,7 +313,7 @@ def _is_sent_again(run: Ledger, account: Account) -> bool:
 
 
 def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) -> bool:
-    """Whether all missing output provably belongs to input that is not committed."""
+    """Whether all of a topic's missing output provably belongs to input records with uncommitted offsets."""
     consumed = [row for row, _ in account.consumed]
     if all(row.due is not None for row in consumed):
         return not any(row.lacks_effect for row in consumed)

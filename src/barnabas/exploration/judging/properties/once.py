@@ -1,7 +1,8 @@
 """Checks that each input record is processed once, in this run and after a restart.
 
-At-least-once delivery allows duplicate output, and a repeated request may be idempotent. So a duplicate is
-reported as a bug only if the test fails, the service uses transactions, or it had no reason to repeat.
+Duplicates are not always a bug. At-least-once delivery allows duplicate output, and a repeated request may be
+idempotent. So a duplicate is reported as a bug only if the test fails, if the service uses transactions, or
+if the service had no reason to repeat its work.
 """
 
 from __future__ import annotations
@@ -142,7 +143,11 @@ def _has_other_values(run: Ledger, account: Account) -> bool:
 
 
 def _redelivered(run: Ledger) -> Verdict | None:
-    """Report output that is wrong after input was redelivered, for cases without a more specific cause."""
+    """Report that the service's output is wrong after it received input records a second time.
+
+    This is the fallback for runs in which nothing points to a more specific cause, such as a lost record. It
+    counts as a bug only if the test fails.
+    """
     again = run.redelivery
     if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
         return None

@@ -1,4 +1,8 @@
-"""Checks that the service keeps consuming. It may exit at an error, but not hang or quit at a rebalance."""
+"""Checks that the service under test keeps consuming after a fault.
+
+The service may exit when it gets an error. It must not hang, and it must not stop consuming because of a
+rebalance.
+"""
 
 from __future__ import annotations
 
@@ -198,11 +202,11 @@ def _activity(run: Ledger, group: str) -> list[Event]:
 def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
     """Return the event at which a member left its group while it was still processing a batch, or None.
 
-    A client does this when it exceeds max.poll.interval.ms. It shows as output or calls from the service more
-    than `_SOON_MS` after the member left.
+    A client does this when it exceeds max.poll.interval.ms. The sign is that the service still writes output
+    or makes calls more than `_SOON_MS` after the member left.
 
-    This applies only to a run whose fault wrote extra input after the test's body. The leave must be the
-    first join, leave or exit between the events `since` and `end`.
+    This is checked only if the fault wrote extra input after the test's body. Of the joins, leaves and
+    process exits between the events `since` and `end`, only the first is considered.
     """
     moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
     moves = [move for move in moves if since.number < move.number < end.number]
@@ -216,7 +220,11 @@ def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Ev
 
 
 def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a restarted service may still be starting. It is allowed three times its first startup time."""
+    """Whether a service that exited and has not rejoined its group may still be starting up at `end`.
+
+    A restart may take three times as long as the service's first startup, or `_SILENT_MS` if that is longer.
+    A service that keeps crashing does not count as starting up.
+    """
     starts = [start for start in run.service.starts if start.number < end.number]
     joins = [move for move in run.group(group).moves if move.kind == "joined" and move.number < end.number]
     if not run.service.exits or (joins and joins[-1].number > run.service.exits[-1].number):
@@ -232,7 +240,8 @@ def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
 def _may_only_wait(run: Ledger, base: Ledger, group: str, end: Event, pending: int) -> bool:
     """Whether a service that makes no progress may be healthy and not stuck.
 
-    It may be starting, be slow, wait for a transaction, or have only a commit left to do.
+    It may still be starting up, be slow, or be waiting for an open transaction to end. Or it may have done
+    all its work except for the last offset commit.
     """
     if _may_be_starting(run, group, end):
         return True

@@ -19,11 +19,14 @@ class Basis(Enum):
     """The kind of evidence that a violation rests on, which decides whether it is reported as a bug."""
 
     FAULT = auto()
-    """The recorded events show harm that the injected fault exposed."""
+    """The recorded events prove a bug that the injected fault exposed. The test does not have to fail."""
     HABIT = auto()
-    """The bug does not depend on the injected fault: the service makes the same mistake without it."""
+    """The recorded events show a mistake that the service also makes when no fault is injected."""
     FAILED_TEST = auto()
-    """A correct service may do this too, so it is reported as a bug only if the test fails."""
+    """The violation is reported as a bug only if the test fails too.
+
+    The recorded events alone prove no bug. For example, a correct service may also write a duplicate record.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,8 +64,9 @@ class Verdict:
 
 
 class How(StrEnum):
-    """The ways in which a run's output can differ from that of a run without a fault. Each value begins a
-    line of the user's `accept` list, as in `repeated,topic=invoices`.
+    """The ways in which a run's output can differ from that of a run without a fault.
+
+    A user allows a difference by naming its value in the `accept` list, as in `repeated,topic=invoices`.
     """
 
     MISSING = auto()
@@ -72,7 +76,7 @@ class How(StrEnum):
     EXTRA = auto()
     CHANGED = auto()
     UNCERTAIN = auto()
-    """A violation that depends on a guess about which clients are the service's and which the test's."""
+    """The run shows a bug only if Barnabas was right in its guess of which clients are the service's."""
 
 
 class Difference(NamedTuple):
@@ -120,10 +124,10 @@ class Unknown:
 
 @dataclass(frozen=True, slots=True)
 class Violated:
-    """The run violated a guarantee, as `verdicts` describe.
+    """The result of a check that found a guarantee, such as "nothing is lost", to be violated in a run.
 
-    Some violations are not reported as bugs, such as those that count only if the test fails too. `otherwise`
-    is the result to use when none of `verdicts` is reported.
+    `verdicts` lists the violations. Some violations are reported as bugs only if the test fails too. If none
+    of `verdicts` is reported, `otherwise` is used as the check's result.
     """
 
     verdicts: Sequence[Verdict]

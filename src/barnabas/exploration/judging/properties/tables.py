@@ -138,7 +138,11 @@ def repetitions(run: Ledger, found: TableDifference) -> Iterator[Harm]:
 
 
 def _worst(tables: Iterable[Iterable[Harm]]) -> list[Harm]:
-    """Return one wrong row per table, preferring a row that proves a bug even if the test passes."""
+    """Pick the wrong row of each table that is the strongest evidence of a bug.
+
+    Some wrong rows prove a bug by themselves. Others count only if the test fails too. Rows of the first kind
+    are preferred, and come first in the result.
+    """
 
     def needs_test(harm: Harm) -> bool:
         return harm.basis is Basis.FAILED_TEST

@@ -12,9 +12,11 @@ _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
 _REREADS_MIN: Final = 5
 _LOOPS_MIN: Final = 10
-"""How many extra records per injected record show that the service loops, writing to its own input topic.
+"""The threshold for deciding that the service writes a bad record back to its input topic endlessly.
 
-A lower number is allowed, because a service with retries also writes a failed record back a few times.
+The service is in such a loop only if the topic gets more than this many extra records for each record that
+the fault injected. A few extra records are normal, because a service may write a failed record back to retry
+it.
 """
 
 

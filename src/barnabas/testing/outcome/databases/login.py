@@ -43,7 +43,10 @@ class Login:
         )
 
     def tls(self, default_mode: str = "prefer") -> ssl.SSLContext | bool | None:
-        """Return a context if TLS is required, False if it is disabled, and None if the server chooses."""
+        """Return an `SSLContext` if the database URL requires TLS, and False if it disables TLS.
+
+        Return None if TLS is optional, as with `sslmode=prefer`.
+        """
         options = self.options
         mode = options.get("sslmode") or options.get("ssl") or options.get("usessl") or default_mode
         mode = mode.lower().replace("_", "-")

@@ -43,7 +43,10 @@ def reader_for(url: str) -> Callable[[], Tables] | None:
 
 
 def read_sqlite(path: str | os.PathLike[str]) -> Tables:
-    """Return the tables of a SQLite file, or none if it is missing. Raises UnreadableError."""
+    """Return the tables of a SQLite file. The result is empty if the file does not exist.
+
+    Raises UnreadableError if the file cannot be read.
+    """
     from barnabas.testing.outcome.databases import sqlite  # noqa: PLC0415 - Python can be built without SQLite
 
     try:
