@@ -5,9 +5,11 @@ size and a short hash of each request are kept.
 
 An exploration aims faults only at *work* calls, which the service makes to process its input. All others,
 such as health checks, are *background* calls. To tell them apart, this module remembers the requests that the
-service makes before it receives its first Kafka record. A later call is work if its request is not one of
-those. It is also work if it directly follows a call with a new request on the same connection, as a COMMIT
-does. If the service reads no topic, each request counts as new the first time that it is made.
+service makes before it receives its first Kafka record. Any other request is *new*. If the service reads no
+topic, each request is new the first time that it is made.
+
+A call with a new request is work. So is the next call on the same connection. For example, a COMMIT after a
+new INSERT is work, even if the service also sent a COMMIT at startup.
 
 A call does not prove that anything was stored. Only reading the database does.
 """
@@ -48,12 +50,13 @@ class Call:
 
     Attributes:
         connection: identifies the call's connection by the id of the first call that was made on it.
-        number: counts, from 1, the calls that the service made to this server to process its input. It is 0
-            for a background call, such as a health check.
-        is_new: the service did not make the same request before it received its first Kafka record.
-        opening: a fingerprint for recognising a login, whose bytes differ each time because of a random
-            nonce. It holds the hash of the connection's first request and the sizes of the requests since. It
-            is empty after the first few calls of a connection.
+        number: the call's position, from 1, among the calls that the service made to this server to process
+            its input. It is 0 for a background call, such as a health check.
+        is_new: the request differs from all that the service made before it received its first Kafka record.
+        opening: a fingerprint of the first few calls on this connection, used to recognise a login. The bytes
+            of a login differ each time, because they include a random nonce. So the fingerprint hashes only
+            the connection's first request, and holds just the size of each later one. It is empty for a call
+            that is not among the first few.
         fault: the fault that hit this call.
     """
 
@@ -184,9 +187,9 @@ class Calls:
 
         Args:
             previous: the preceding call on the same connection.
-            is_write: the call is known to be a write. Normally, a request that the service already made
-                before it received any record counts as a background call, such as a health check. A write is
-                exempt from that rule once a record has been delivered.
+            is_write: the caller knows that the call is a write. Once the service has received a record, a
+                write never counts as a background call, such as a health check. Other calls can count as
+                background if the service made the same request before it received any record.
         """
         if self.is_recording:
             self.observers.before_call(target)

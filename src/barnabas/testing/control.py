@@ -53,8 +53,8 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 def _methods(name: str) -> set[str]:
     """Return the names of the test server's JSON-RPC methods.
 
-    `name` is the method that the caller is looking for. The `schemas.*` methods are included only if `name`
-    is not among the others, because listing them needs a slow import.
+    `name` is the method that the caller is looking for. Listing the `schemas.*` methods needs a slow import.
+    So they are left out if `name` is found without them.
     """
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")
@@ -146,7 +146,10 @@ class _Started:
         return _invoke(method, observer.next, params)
 
     def owner(self, method: str, params: dict[str, Any]) -> object:
-        """Return the object that a JSON-RPC method belongs to, and pop the parameters that select it."""
+        """Return the object on which to call a JSON-RPC method, such as a broker, a fault rule or a service.
+
+        The parameter that identifies that object (`node_id`, `rule` or `service`) is removed from `params`.
+        """
         part, _, name = method.rpartition(".")
         if part == "rule":
             return _take("rule", params, self.rules)

@@ -39,8 +39,9 @@ POLLING: Final = (
 )
 """The APIs that clients call in a loop, such as Fetch and Heartbeat.
 
-The number of these requests depends on timing. So only the first for each API and group is recorded, and
-exploration aims faults only at the first request of the API.
+How many of these requests a client sends depends on timing. So each broker records only one request per API
+and group, such as each group's first Heartbeat. Exploration aims faults only at the first request of each of
+these APIs.
 """
 
 HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
@@ -69,8 +70,8 @@ _RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
 }
 """For each kind of event, maps an attribute of `Event` to the field that stores it in the history file.
 
-For example, the `error` of a `refused` event is stored as `detail`. The stored names are those that released
-versions of Barnabas use.
+For example, the `error` of a `refused` event is stored as `detail`. The file uses these names to stay
+compatible with released versions of Barnabas.
 """
 
 
@@ -78,8 +79,9 @@ versions of Barnabas use.
 class Event:
     """One event of a test run, such as a delivery or a commit. It is one line of a history file.
 
-    The history file stores some fields under another field's name, such as a request's `api` under `detail`.
-    `_RELEASED_NAMES` lists these pairs, and both attributes of a pair hold the value.
+    Some attributes have a different name in the history file, as listed in `_RELEASED_NAMES`. For example,
+    the `api` of a `request` event is written as `detail`. In memory, that event has the API's name in both
+    `api` and `detail`.
 
     Attributes:
         topic: the topic's name. A `request` or `fault` event can have several names, separated by spaces.
@@ -91,15 +93,18 @@ class Event:
         detail: a remark for reports.
         records: a (key, hash of the value) pair for each record. A key that is not short ASCII text is hashed
             too, and a null key is the empty string.
-        producer: whether a batch came from an idempotent producer or was sent with acks=0; otherwise empty.
+        producer: how a batch was produced. It is "idempotent" if the batch has a producer id, as a
+            transactional batch also does. It is "acks=0" if the batch has no producer id and was sent with
+            acks=0. Otherwise it is empty.
         target: the name of the database or other server that was called or read, as given to `proxy`,
             `observe` or `begin_call`.
         is_service: the request came through the listener reserved for the service under test.
         number: the event's position in a `History`.
         broker: the broker's position in its cluster.
-        sequence: how many earlier requests of the same API the broker has counted. For a database or HTTP
-            call, the call's number among those made to that server to process input, from 1. It is 0 for a
-            background call, such as a health check.
+        sequence: the position of a Kafka request, or of a database or HTTP call. It is not a producer's
+            sequence number. Each broker numbers the requests of each API from 0, so its third Produce request
+            has 2. The calls that the service makes to process its input are numbered from 1, separately for
+            each server. A background call, such as a health check, has 0.
         digest, size_bytes: the hash and size of a call's request.
         ending: how a transaction ended.
         added, removed: the (table, row) pairs that appeared in or vanished from the service's database since

@@ -37,14 +37,14 @@ class Match(InputMatch, total=False):
     """The filters that select the requests that a fault affects. Each broker counts requests on its own.
 
     Attributes:
-        topic, client_id, group: match only requests with this value. In a topic name, `*` stands for a part
-            that looks random, such as a UUID, and not for any text.
+        topic, client_id, group: match only requests with this value. In `topic`, a `*` is not a general
+            wildcard. It matches only a part of the name that looks random, such as a UUID.
         after: let this many matching requests pass first.
         times: stop after affecting this many requests; unlimited by default.
         probability, seed: affect this share of the requests; the same seed makes the same choices.
-        from_record: with N, begin at the request that stores or commits the Nth record. Records are counted
-            by adding up the offsets of all matching partitions. Only for `hold_output`, `refuse_output` and
-            `take_partitions`.
+        from_record: begin at the request that stores or commits this record, counting from 1. The count is
+            the sum of the offsets that the matching partitions reach. For example, commits of offsets 3 and 2
+            in two partitions reach record 5. Only for `hold_output`, `refuse_output` and `take_partitions`.
     """
 
     topic: str
@@ -194,7 +194,10 @@ class Faults:
 
 
 def _method(kind: type[FaultKind]) -> Callable[..., Rule]:
-    """Return the method that installs a kind of fault, with a signature for `help` and the test server."""
+    """Build the `Faults` method that installs one kind of fault.
+
+    The method gets an explicit signature, which Python's `help()` and the test server read.
+    """
     parameters = [Parameter("self", Parameter.POSITIONAL_OR_KEYWORD)]
     for one in kind.arguments:
         default = Parameter.empty if one.default is REQUIRED else one.default

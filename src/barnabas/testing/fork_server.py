@@ -1,9 +1,11 @@
 """A process that imports the broker's code once, and then forks a process for each test broker.
 
 A test broker thus starts in milliseconds, can be killed with a real `kill -9`, and does not affect the test's
-process. The test process passes one socket to this server for each broker or controller. When the test
-process closes its own socket to the server, or dies, the server kills those processes and removes their
-files.
+process.
+
+The test process keeps one connection to this server. Over that connection, it passes a socket for each broker
+or controller to start. When the connection closes or the test process dies, the server kills all the brokers
+and controllers and removes their files.
 """
 
 import json

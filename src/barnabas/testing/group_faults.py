@@ -29,9 +29,9 @@ heartbeat.interval.ms.
 _ELSEWHERE_WITHHELD_MS: Final = 4_000
 """How long a broker that is not the group's coordinator withholds records from a consumer.
 
-The fault is meant to withhold them until the group has rebalanced. But only the coordinator sees the
-heartbeat that starts the rebalance. So any other broker waits a little longer than the default heartbeat
-interval.
+The records should be withheld until the group has rebalanced. The rebalance starts at the consumer's next
+heartbeat, which only the coordinator sees. Any other broker has to estimate when that heartbeat has been
+sent. So this time is a little longer than the default heartbeat interval.
 """
 
 _WORKING_MS: Final = 1_000
@@ -47,11 +47,12 @@ The time exceeds the default auto.commit.interval.ms, so that an automatic commi
 """
 
 _UNSEEN_WORKING_MS: Final = 7_000
-"""How long a fault waits for a consumer's offset commit if this broker has delivered no records to it.
+"""How long a fault on a group's coordinator waits for a consumer's offset commit.
 
-This broker is the group's coordinator, but the consumer may be fetching from another broker. A commit is then
-the only sign here that the consumer has received records. If none comes in time, the fault interrupts the
-consumer at its next heartbeat. The time exceeds the default auto.commit.interval.ms.
+This applies if the coordinator has delivered no records itself. The consumer may be fetching from another
+broker. The coordinator then learns only from a commit that the consumer has received records. If no commit
+comes in time, the fault interrupts the consumer at its next heartbeat. This wait is longer than the default
+auto.commit.interval.ms.
 """
 
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -68,9 +69,9 @@ class Replacements:
     The broker fails their commits and heartbeats until they rejoin.
 
     Some faults also need the member to read its records again, which a rejoin does not guarantee. For
-    example, franz-go rejoins after a refused commit, but keeps its position. With such a fault, the failures
-    continue until the member has also fetched its committed offsets, or has rejoined after a failed
-    heartbeat.
+    example, franz-go rejoins after a refused commit, but keeps its position. With such a fault, the broker
+    keeps failing the member's commits and heartbeats after the rejoin. It stops when the member fetches its
+    committed offsets, or when the member rejoins after a failed heartbeat.
     """
 
     def __init__(self) -> None:
@@ -198,8 +199,8 @@ class Withholding:
 class BatchCut(Withholding):
     """Delivers some records of a topic, and withholds the rest until a group has rebalanced.
 
-    The rebalance is triggered at a heartbeat, and a fast test could finish before its consumer sends one.
-    Withholding records keeps the test waiting until then.
+    The fault triggers the rebalance by failing a heartbeat. A fast test could finish before its consumer
+    sends any heartbeat. Withholding some records prevents that, because the test has to wait for them.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -214,8 +215,8 @@ class BatchCut(Withholding):
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
         """Return whether the fault must act on a request, and update the fault's state from that request.
 
-        The fault acts on each Fetch for as long as it withholds records. It also acts on one group request,
-        usually a heartbeat, which it fails in order to trigger the rebalance.
+        The fault acts on each Fetch for as long as it withholds records. It also fails one request that a
+        member sends to its group coordinator, usually a heartbeat. That error triggers the rebalance.
         """
         if self.is_over or key == ApiKey.FETCH:
             return not self.is_over
@@ -246,12 +247,13 @@ class BatchCut(Withholding):
 class Replay(BatchCut):
     """Makes a consumer read some records twice, by interrupting it before it has committed them.
 
-    The fault delivers the first records and withholds the rest. It interrupts the consumer at its next
-    commit, or at a heartbeat if no commit comes in time.
+    The fault lets the consumer fetch the first few records of a topic, and withholds the rest. It then
+    interrupts the consumer, for example by making it rejoin its group. That happens at the consumer's next
+    offset commit, or at a heartbeat if no commit comes in time.
 
     On the group's coordinator, the withholding ends when a member has rejoined and fetches its committed
-    offsets. Other brokers do not see those requests. They stop withholding when a consumer fetches the first
-    records again.
+    offsets. Other brokers see neither the rejoin nor the OffsetFetch. They stop withholding when a consumer
+    fetches the delivered records a second time.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -311,10 +313,10 @@ class Replay(BatchCut):
         )
 
     def interrupts_output(self) -> bool:
-        """Return whether the fault should interrupt the service at the Produce request that it just sent.
+        """Return whether to interrupt the service now. Call this for each Produce request from the service.
 
-        This is True at most once, for the first Produce request after the service received records. That
-        counts as a hit of the fault rule.
+        The result is True at most once: for the first Produce request after the service has received records.
+        A True result also adds one to the fault rule's `hits`.
         """
         if self.is_over or self._rebalanced is not None or not self._has_delivered:
             return False

@@ -1,7 +1,7 @@
 """The hooks through which exploration records a test broker's events and controls the service under test.
 
-They are kept apart from the public API for tests, because the test server exposes all of that API to other
-languages.
+The test server offers every public method of `KafkaBroker` to test libraries in other languages. The hooks
+are internal to exploration, so they are kept out of that public API.
 """
 
 from __future__ import annotations
@@ -45,9 +45,10 @@ class Hooks:
     """The access that exploration has to one test broker or cluster, beyond the public API for tests.
 
     Attributes:
-        trials: functions that are called with the broker or cluster when it starts. Each returns a context
-            manager, which is exited when the brokers close. It is entered before the initial topics and
-            records are created, so it can install a fault that changes those records.
+        trials: functions that set up one run of an exploration, for example by installing its fault. Each is
+            called with the broker or cluster at startup, and returns a context manager. The context manager
+            is entered before the initial topics and records are created, so its fault can change those
+            records. It is exited when the brokers close.
         on_report: called with the text of each failure report that `KafkaBase.report` builds.
         why_give_up: polled by helpers such as `wait_for_records`. If it returns a reason, the helper raises
             TimeoutError with that reason at once.
@@ -65,13 +66,16 @@ class Hooks:
 
     @property
     def nodes(self) -> list[Node]:
-        """The brokers of the test broker or cluster. The list is empty once it has been closed."""
+        """One `Node` for each broker.
+
+        The list is empty once the `KafkaBroker` or `KafkaCluster` has been closed.
+        """
         return list(self._kafka._nodes)
 
     def client(self) -> Cluster:
         """Return a Kafka client whose requests are exempt from faults.
 
-        If no broker is running, it fails at once instead of waiting for one.
+        While no broker is running, the client raises an error at once instead of waiting for a broker.
         """
         return self._kafka._client(outlasts_outage=False)
 

@@ -254,7 +254,10 @@ class FaultDispatcher(Dispatcher):
         self._recorder: Recorder | None = None
 
     def inherit(self, previous: FaultDispatcher) -> None:
-        """Take over the rules, counts and recorded traffic from before a restart."""
+        """After a broker restart, keep the state of `previous`, the stopped broker's dispatcher.
+
+        That state includes the fault rules, the request counts and the recorded traffic.
+        """
         self.recent, self._requests = previous.recent, previous._requests
         self._rules, self._last_id = previous._rules, previous._last_id
         self.replacements, self._recorder = previous.replacements, previous._recorder
@@ -441,7 +444,7 @@ class FaultDispatcher(Dispatcher):
         self.serve(replace(incoming, frame=_encoded(incoming.header, incoming.request)), rule)
 
     def rebalance(self, incoming: Incoming, rule: FaultRule) -> None:
-        """Fail a heartbeat, so that its member joins again."""
+        """Fail a heartbeat, so that the consumer that sent it rejoins its group."""
         if incoming.key == ApiKey.HEARTBEAT:
             group = incoming.request.group_id
             self.services.groups.write(group, partial(_rebalance, group), _ignore, _ignore)
@@ -515,11 +518,13 @@ class FaultDispatcher(Dispatcher):
         return frame if header.api_key == ApiKey.METADATA else _encoded(header, request)
 
     def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
-        """Prepare a request from a test helper such as `produce`, and return the frame to handle in its
-        place.
+        """Record a request from a test helper such as `produce`, and apply faults to it.
 
-        Produced records are logged in the test run's history. Faults that add records or partitions to a
-        topic, such as `add_poison`, are applied and may change the frame.
+        Produced records are logged in the test run's history. Only the faults that add records or partitions
+        to a topic apply, such as `add_poison`.
+
+        Return the frame that the broker should handle. It is `frame` itself, unless a fault changed the
+        request.
         """
         rules = [rule for rule in self._rules.values() if rule.kind.changes_input]
         if not (self._rules or self._recorder):

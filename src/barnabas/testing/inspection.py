@@ -64,10 +64,11 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """Return how far a share group has consumed each partition, which is normally its start offset.
+    """Return the offset up to which a share group has consumed each partition.
 
-    The start offset can lag behind the acknowledgements. So for a partition without lag, the log end offset
-    is returned instead.
+    That is normally the share-partition start offset (SPSO). But the SPSO may not have advanced yet although
+    the records are acknowledged. So if the group's lag in a partition is 0, the log end offset is returned
+    instead.
     """
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
@@ -91,8 +92,8 @@ def _group(client: Cluster, name: str) -> tuple[groups.GroupInfo, Offsets, list[
 def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | None:
     """Describe why a group has not consumed all records, or return None if it has.
 
-    This looks for a record at or after the group's offsets. Lag would mislead, because it also counts
-    transaction markers and aborted records.
+    This reads each partition from the group's offset onwards. Any record that it finds is unconsumed. The
+    group's lag is not used, because lag also counts transaction markers and aborted records.
     """
     try:
         _, offsets, own_topics = _group(client, group)
@@ -114,8 +115,9 @@ def _collector(client: Cluster, nodes: Sequence[Node]) -> Collector:
 def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Collection[str]) -> str | None:
     """Describe why a group might miss a record that is produced now, or return None if it is ready.
 
-    With auto.offset.reset=latest, being assigned a partition is not enough. The consumer's position is known
-    to be fixed only once it has fetched, or if the group has a committed offset.
+    Being assigned a partition is not enough. With auto.offset.reset=latest, a consumer skips the records that
+    are produced before it has looked up its starting offset. So a partition is ready only if the consumer has
+    fetched from it, or the group has a committed offset for it.
     """
     try:
         info = groups.describe_group(client, group)
@@ -153,7 +155,8 @@ def why_stuck(
 ) -> list[str]:
     """Return the lines of a diagnosis of why a group is stuck or behind.
 
-    A problem is reported however briefly it has lasted. The list is empty if the brokers cannot be reached.
+    There is no grace period, so even a problem that has only just begun is reported. The list is empty if the
+    brokers cannot be reached.
     """
     try:
         with connect() as client:
@@ -193,7 +196,7 @@ def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[s
     """Sort topic or group names for a failure report, with the most relevant first.
 
     Names that only this test used come first, then those that earlier tests used too, and then the rest.
-    Within each class, the most recently used comes first.
+    Among names of equal rank, the most recently used comes first.
     """
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
     return sorted(names, key=lambda name: ranks.get(f"{kind} {name}", (2, 0)))
@@ -251,11 +254,13 @@ def _fetch_lines(
     used: Mapping[str, bool],
     verdicts: _Verdicts,
 ) -> Iterator[str]:
-    """Yield the failure report's lines that say at which offset each consumer last fetched, and why.
+    """Yield the lines of the failure report's section on fetches.
+
+    Each line gives a consumer's offset in one partition, and explains why the consumer is at that offset.
 
     Args:
-        verdicts: for each consumer, the diagnosis of why its group is stuck or behind. If there is one, it
-            explains the consumer's offset, unless the last fetch failed or the topic was deleted.
+        verdicts: for each consumer, the diagnosis of why its group is stuck or behind. A line uses that
+            diagnosis as its explanation, unless the consumer's last fetch failed or the topic was deleted.
     """
     by_topic: dict[str, list[Mapping[str, Any]]] = {}
     for fetch in reversed(fetches):

@@ -35,8 +35,9 @@ class Journal:
 
     Attributes:
         is_used: whether any event has been written.
-        has_input: False if the service under test reads no topic. Its database and HTTP calls can then count
-            as work even though no record has been delivered.
+        has_input: whether the service under test reads a topic. If it does, its database and HTTP calls count
+            as background calls until a record has been delivered. If it does not, faults can be aimed at its
+            calls from the start.
     """
 
     def __init__(self, path: Path, *, has_input: bool = True) -> None:

@@ -753,8 +753,11 @@ class KafkaBase:
     ) -> Service:
         """Start the service under test as a process, which runs until the broker closes.
 
-        The service connects through a listener of its own. That address is in KAFKA_BOOTSTRAP_SERVERS, and
-        replaces `bootstrap_servers` in `command` and `env`. Raises StartupError if the command cannot be run.
+        The service connects through a listener of its own, whose address it gets in KAFKA_BOOTSTRAP_SERVERS.
+        If the usual address (`bootstrap_servers`) appears in `command` or `env`, it is rewritten to that
+        listener's address.
+
+        Raises StartupError if the command cannot be run.
         """
         self.hooks.services.append(service := Service(self, command, env, cwd))
         return service
@@ -957,9 +960,10 @@ class KafkaCluster(KafkaBase):
         return "\n".join(f"--- {name} ---\n{text}" for name, text in logs)
 
     def _wait_for_metadata(self, *changed: Node) -> None:
-        """Wait until all running brokers know that the brokers in `changed` have started or stopped.
+        """Wait until every running broker knows that the given brokers have started or stopped.
 
-        The stopped ones are fenced first, so that the wait does not last until their sessions expire.
+        The controller is first told to fence each given broker that has stopped. Otherwise the wait would
+        last until that broker's session expires.
         """
         assert self._controller._process is not None
         for node in changed:

@@ -32,13 +32,17 @@ if TYPE_CHECKING:
 FILTERS: Final = ("topic", "client_id", "group", "after", "times", "probability", "seed")
 REQUIRED: Final = ...
 REQUESTS: Final = "requests"
-"""The name under which exploration groups the faults that clients retry, such as a dropped response."""
+"""The kind of fault, in exploration's options, that covers the faults after which clients retry.
+
+An example of such a fault is a dropped response.
+"""
 
 _FIRST_REFUSAL_MS: Final = 200
 """How long a fault that rejects Produce requests, such as `refuse_output`, delays its first error.
 
-A service that does not wait for its sends then always commits its offsets before the error arrives. So every
-run reports the same bug, whatever the timing.
+A buggy service may commit its input offsets without waiting for its output to be acknowledged. Without the
+delay, that commit would race with the error. With the delay, the commit comes first, so every run reports the
+same bug.
 """
 
 _STOPPING_MS: Final = 1_000
@@ -47,8 +51,9 @@ _STOPPING_MS: Final = 1_000
 _ALONE_MS_MAX: Final = 5_000
 """The longest time for which the `refuse_alone` fault withholds input records from the service.
 
-Normally the withholding ends when this broker refuses the service's output. That never happens if the service
-waits for more input first, or if its output goes to another broker of the cluster.
+The fault stops withholding once this broker has failed one of the service's Produce requests. This limit is
+for when no such request arrives. The service may be waiting for more input before it produces, or it may
+produce to another broker of the cluster.
 """
 
 _DELIVER_ONE_MS_MAX: Final = 30_000
@@ -391,9 +396,10 @@ class Redeliver(RebalanceMidBatch):
             self.interrupt(broker, incoming)
 
     def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
-        """Interrupt a consumer that has received the first records, by default by making it rejoin its group.
+        """Interrupt a consumer after it has received the few records that this fault lets through.
 
-        `incoming` is the consumer's offset commit, or a heartbeat if the consumer did not commit in time.
+        By default, the consumer is made to rejoin its group. `incoming` is the consumer's offset commit, or a
+        heartbeat if the consumer did not commit in time.
         """
         _replace_member(broker, incoming, self.rule)
 

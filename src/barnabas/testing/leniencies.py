@@ -1,7 +1,8 @@
 """Notes where a test's clients got a more lenient response than Apache Kafka gives, for the failure report.
 
-Such a case is called a leniency. It is suspected when a request arrives, and recorded only if the response
-has no error.
+Such a case is called a leniency. It is detected in two steps. When a request arrives, this module checks
+whether Apache Kafka would refuse or delay it. If so, the leniency is recorded when this broker responds
+without an error.
 """
 
 from __future__ import annotations
@@ -44,13 +45,14 @@ A limit is needed because a dropped request, or one with acks=0, never gets a re
 
 
 class _Possible(NamedTuple):
-    """A suspicion that Apache Kafka would refuse or delay a request that this broker has just received.
+    """A possible leniency: Apache Kafka might refuse or delay a request that this broker has just received.
 
     It goes into the failure report only if this broker's response then has no error.
 
     Attributes:
         topic: the topic concerned. If it is set, errors of other topics in the response are ignored.
-        applies: is called with the response, and must return True for the suspicion to be reported.
+        applies: a further condition. It is called with the response, and the leniency is reported only if it
+            returns True.
     """
 
     text: str
@@ -62,11 +64,11 @@ class Leniencies:
     """Detects the responses of one test broker that are more lenient than Apache Kafka's.
 
     Attributes:
-        test_defaults: test brokers relax some of Kafka's defaults, such as `group.min.session.timeout.ms`.
-            These are the keys of such settings that the user has not set. A setting that the user chose is
-            not reported as lenient.
-        waking: unlike Kafka, this broker completes a waiting Fetch early when another request arrives on the
-            same connection. This is that connection while it happens, and None otherwise.
+        test_defaults: the keys of the settings that still have a test broker's relaxed default, such as
+            `group.min.session.timeout.ms`. A setting that the user has set is not included, and so is never
+            reported as lenient.
+        waking: the connection whose waiting Fetch the broker is completing early right now, or None. Unlike
+            Apache Kafka, this broker does that when another request arrives on the same connection.
     """
 
     def __init__(self) -> None:

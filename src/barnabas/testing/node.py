@@ -41,8 +41,8 @@ def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
 def _wait_for_response(port: int) -> None:
     """Wait until the schema registry on `port` responds to an HTTP request.
 
-    The registry's process starts after the broker. Clients cannot be left to wait for it, because some give
-    up after only 5 seconds.
+    The registry's process starts after the broker. Some registry clients time out after only 5 seconds.
+    Without this wait, their first request could fail while the registry is still starting.
     """
     from http.client import HTTPConnection  # noqa: PLC0415 - slow to import
 
@@ -335,9 +335,10 @@ class Node:
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Tell the broker which fault rules were removed, and copy its hit and request counts.
+        """Tell the broker which fault rules were removed, and fetch its hit counts and request counts.
 
-        The copies keep the counts available after the broker's process has ended.
+        The counts are stored in the test's process, so they stay available after the broker's process has
+        ended.
         """
         with self._lock:
             if self._requests is not None and self.is_running:

@@ -53,7 +53,8 @@ def preload() -> Iterator[object]:
 def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
     """Carry out the commands that the test process sends, and exit this process when the channel closes.
 
-    The command "stop" shuts this node down. A broker id makes the controller fence that broker.
+    Each command is one line of JSON. The string "stop" shuts this broker or controller down. A number is sent
+    only to a controller, which then fences the broker with that id.
     """
     with suppress(OSError):
         for message in map(json.loads, channel):
@@ -69,7 +70,10 @@ def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: thread
 
 
 def run(channel: socket.socket) -> None:
-    """Start the node that the test process asks for, and return when it has stopped."""
+    """Run a broker or controller in this process, and return when it has stopped.
+
+    The test process sends the settings to use over `channel`.
+    """
     # The data is temporary, and the page cache survives kill -9.
     vars(file_calls)["sync"] = vars(disk)["sync_volume"] = lambda *_, **__: True
 

@@ -19,7 +19,10 @@ INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
 """The listener for replication and the test's helper methods. It is plaintext and exempt from faults."""
 
 SERVICE_LISTENER: Final = "BARNABAS_SERVICE"
-"""A second client listener for the service under test, by which the broker recognises its requests."""
+"""A second client listener, which only the service under test connects to.
+
+The broker thus knows that a request on this listener comes from the service, and not from the test.
+"""
 
 USERNAME: Final = "test"
 PASSWORD: Final = "test-secret"
@@ -72,8 +75,9 @@ RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
 _ACCESS_KEYS: Final = ("authorizer.class.name", "super.users")
 """The access control settings, which a test can give only at startup and not in a restart.
 
-If there is an authorizer at startup, the anonymous user is added to `super.users`. Replication and the test's
-helper methods need that, because they connect without logging in.
+Replication and the test's helper methods connect without logging in. So if an authorizer is set at startup,
+the anonymous user is added to `super.users`. Changing these settings in a restart could take that access
+away.
 """
 
 
@@ -180,7 +184,8 @@ class Security:
     ) -> dict[str, object]:
         """Return the broker settings for the client listener's TLS and SASL.
 
-        For TLS, first write certificates to `directory`. The broker's is valid for localhost and for `hosts`.
+        With TLS, this also creates certificates in `directory`. The broker's certificate is valid for
+        localhost and for each name in `hosts`.
         """
         config: dict[str, object] = {}
         if self.protocol.endswith("SSL"):

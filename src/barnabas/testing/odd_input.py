@@ -1,8 +1,10 @@
 """The faults that put unusual input into a topic, such as tombstones, or give it extra partitions.
 
-A produced batch is split in two, and unusual records are inserted before each half. This module appends
-everything up to the second half. That half stays in the Produce request, so that the ordinary handler appends
-it and responds. Each unusual record copies the key and headers of the record that follows it.
+A produced batch is split in two. The log then gets four parts, in this order: unusual records, the first
+half, more unusual records, and the second half. This module appends the first three parts. The second half
+stays in the Produce request, so that the ordinary handler appends it and responds.
+
+Each unusual record copies the key and headers of the record that follows it.
 """
 
 from __future__ import annotations
@@ -76,9 +78,10 @@ def insert(
     request: Any,
     note: Callable[[Event], None],
 ) -> None:
-    """Split each produced batch, and append a fault's unusual records, such as tombstones, before each half.
+    """Insert a fault's unusual records, such as tombstones, among the records of a Produce request.
 
-    The first half is appended here. The second half stays in the Produce request.
+    Each batch is split in two. This function appends unusual records, the first half, and more unusual
+    records to the log. It leaves only the second half in the Produce request.
     """
     if not (isinstance(rule.kind, OddInput) and rule.kind.inserted):
         return

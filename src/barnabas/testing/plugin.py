@@ -1,9 +1,9 @@
 """The interface through which the test kit calls `barnabas.exploration` without depending on it.
 
-Tests import the test kit directly, so there is no higher layer that could pass in the implementation.
-Instead, `barnabas.TESTING_PLUGIN` names the module that implements `Plugin`. That module is imported only
-when an exploration is requested: by a pytest option, by the test server's `explore.start` method, or by
-`barnabas run`.
+The implementation cannot be passed in as an argument, because users' tests create `KafkaBroker` themselves.
+So the test kit imports it by name. `barnabas.TESTING_PLUGIN` holds the name of the module that implements
+`Plugin`. That module is imported only when an exploration is requested: by a pytest option, by the test
+server's `explore.start` method, or by `barnabas run`.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
 
 TRIAL_VARIABLE: Final = "BARNABAS_TRIAL_DIR"
-"""The environment variable that names the directory through which `barnabas run` passes a fault.
+"""The environment variable through which `barnabas run COMMAND` passes a fault to COMMAND.
 
-The test brokers that its command starts read the fault from there.
+Its value is the path of a directory. Any test broker that COMMAND starts reads the fault from that directory.
 """
 
 
@@ -45,7 +45,11 @@ class ExploreMethods(Protocol):
 
 
 class Plugin(Protocol):
-    """The functions that exploration provides to the test kit. `load_plugin` returns them as a module."""
+    """The functions that exploration provides to the test kit.
+
+    A module implements this protocol with its top-level functions. `load_plugin` imports and returns that
+    module.
+    """
 
     def join_run(self, kafka: KafkaBase) -> AbstractContextManager[None]: ...
     def explore_methods(self) -> ExploreMethods: ...

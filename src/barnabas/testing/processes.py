@@ -40,7 +40,10 @@ def now_s() -> float:
 
 
 def sleep(seconds: float) -> None:
-    """Sleep, or raise InterruptedError if the caller of `in_thread` was cancelled."""
+    """Sleep like `time.sleep`, but allow cancellation.
+
+    In a function that `in_thread` runs, raise InterruptedError as soon as the awaiting task is cancelled.
+    """
     if (cancelled := _CANCELLED.get()) is None:
         time.sleep(seconds)
     elif cancelled.wait(seconds):
@@ -97,7 +100,8 @@ def _socket_pair() -> tuple[socket.socket, socket.socket]:
 def _receive(channel: socket.socket) -> Any:
     """Read one JSON message from the fork server or a broker process. Raise StartupError if it is an error.
 
-    The peer sends at most one message per request, so buffered reading cannot consume a later one.
+    This uses a temporary buffered reader, which would discard any bytes after the first message. That is safe
+    because the peer sends at most one message per request.
     """
     line = b""
     with channel.makefile("rb") as reader, suppress(ConnectionError):

@@ -1,8 +1,10 @@
 """A TCP proxy between a service and its database or another server, with faults that work for any protocol.
 
-The proxy treats bytes from the client, followed by bytes from the server, as one *call*. It runs on threads
-of the test's process, so broker restarts do not affect it. A copy of the traffic goes to `Proxy.requests`,
-which collects the HTTP requests in it.
+Faults apply to *calls*. A call is one request and its response. The proxy finds calls without knowing the
+protocol: bytes from the client are the request, and the next bytes from the server are the response.
+
+The proxy runs on threads of the test's process, so broker restarts do not affect it. It also passes the
+forwarded bytes to `Proxy.requests`, which collects any HTTP requests among them.
 """
 
 from __future__ import annotations

@@ -158,9 +158,10 @@ class Recorder:
     def batches(
         self, services: Services, client: str, request: Any, connection: ClientConnection
     ) -> Iterator[Event]:
-        """Yield a `stored` event for each batch of a Produce request.
+        """Build and yield an event of the kind `stored` for each batch of a Produce request.
 
-        The events are not written to the history, because the batches' offsets and errors are not known yet.
+        This method does not write the events to the history. They are incomplete, because the broker has not
+        handled the request yet, so each batch's offset and error are unknown.
         """
         for topic in request.topic_data:
             for one in topic.partition_data:

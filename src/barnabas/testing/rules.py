@@ -61,10 +61,11 @@ class FaultRule:
     """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`.
 
     Attributes:
-        only: restricts the fault to requests for these topics or groups, separated by `|`. The value
-            DECLARED_SERVICE restricts it to requests from the service under test. Unlike with the `topic` and
-            `group` filters, excluded requests still count towards `after`. For a fault in a proxied database
-            or HTTP call, the value is instead the hash of the request to hit.
+        only: an extra filter. It is normally a list of topics or groups, separated by `|`, and the fault hits
+            only requests for those. With the value DECLARED_SERVICE, the fault hits only requests from the
+            service under test. A request that `only` excludes still counts towards `after`, but a request
+            that `topic` or `group` excludes does not. For a fault in a proxied database or HTTP call, `only`
+            is instead the hash of the request to hit.
     """
 
     action: str
@@ -129,9 +130,10 @@ class FaultRule:
                 raise ValueError(f"{self.action} needs {'a topic' if name == 'topic' else 'an input'}")
 
     def note_write(self, topic: str) -> None:
-        """Track the order in which topics are first written to, for filters that select a topic by it.
+        """Note a write to `topic`, so that the rule knows the order in which topics were first written to.
 
-        For example, `orders-*#2` means the second topic written to whose name matches `orders-*`.
+        A filter such as `orders-*#2` needs that order. Among the topics that match `orders-*`, it selects the
+        second one to be written to.
         """
         for text in f"{self.topic or ''}|{self.input or ''}|{self.only or ''}".split("|"):
             pattern, _, number = text.partition("#")
@@ -155,9 +157,10 @@ class FaultRule:
         return self.passes(self.topic, topic)
 
     def covers_group(self, group: str) -> bool:
-        """Return whether the rule applies to a group.
+        """Return whether a group id matches this rule's `group` filter.
 
-        A real group id may contain `*`, so the filter is a pattern only for faults with `has_group_pattern`.
+        The filter is normally compared literally, because a real group id may contain `*`. It is treated as a
+        pattern, such as `billing-*`, only if the fault's class sets `has_group_pattern`.
         """
         return matches(self.group, group) if self.kind.has_group_pattern else self.group in (None, group)
 
@@ -182,8 +185,12 @@ class FaultRule:
     def has_reached_record(self, incoming: Incoming) -> bool:
         """Return whether a Produce request or an offset commit gets as far as record number `from_record`.
 
-        Records are counted by adding up, over all matching partitions, the latest offset that a request would
-        write up to or commit. This call updates that count. Without `from_record`, return True.
+        The rule remembers one offset for each matching partition, and this call updates those offsets. A
+        Produce request sets the log end offset that it would result in. A commit sets the offset that it
+        would commit. The record number is the sum of the offsets. For example, offsets 3 and 2 in two
+        partitions reach record 5.
+
+        Return True if the rule has no `from_record`.
         """
         if not self.from_record:
             return True

@@ -34,7 +34,8 @@ if TYPE_CHECKING:
 class Schemas:
     """Registers schemas with a test broker, and writes and reads records with them.
 
-    Methods raise RegistryError when the registry refuses, and ValueError for data that does not fit.
+    Methods raise RegistryError if the schema registry rejects an operation. They raise ValueError for data
+    that does not match its schema.
     """
 
     def __init__(self, kafka: KafkaBase, replicas: int) -> None:

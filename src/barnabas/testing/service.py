@@ -107,7 +107,7 @@ class Service:
         self._end(is_kill=False)
 
     def kill(self) -> None:
-        """Crash the service with SIGKILL, and remove its members from their consumer groups."""
+        """Crash the service with SIGKILL, and remove the service's consumers from their groups."""
         self._end(is_kill=True)
 
     def restart(self) -> None:

@@ -22,8 +22,9 @@ _ALL_BROKERS: Final = ""
 def stored_on(node: Node) -> dict[str, Any]:
     """Return a broker's dynamic configs, as a dict with three keys.
 
-    `values` has the configs by resource name. `hidden` has the static settings that they override. `has_elr`
-    says whether eligible leader replicas (KIP-966) are enabled.
+    - `values`: the dynamic configs by resource name, which is the broker's id or "" for the whole cluster.
+    - `hidden`: the key of each static setting that a dynamic config overrides, with an explanation.
+    - `has_elr`: whether eligible leader replicas (KIP-966) are enabled.
     """
     return dict(node._admin_command("faults", stored_configs=True))
 
@@ -79,7 +80,10 @@ class StoredConfigs:
                     self._store(node, resource, key, None)
 
     def undo(self) -> None:
-        """Revert the values that `make_way` stored. Dynamic configs that it deleted stay deleted."""
+        """Revert the dynamic configs that `make_way` set for a restart.
+
+        Dynamic configs that `make_way` deleted are not restored.
+        """
         for node, resource, key in list(self._written):
             self._store(node, resource, key, self._declared_min_isr if resource == _ALL_BROKERS else None)
             self._written.remove((node, resource, key))

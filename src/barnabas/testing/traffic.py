@@ -22,8 +22,8 @@ _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
 """The most topics, groups and consumer positions that a test broker remembers for its failure report.
 
-The report shows far fewer. But the broker cannot know in advance which ones it will show, so it has to track
-all of them from the start.
+A report shows far fewer entries than this. But its entries are chosen only when the report is built. So the
+broker has to track every candidate from the start.
 """
 
 _RANGES_MAX: Final = 5
@@ -85,7 +85,7 @@ def errors_in(one: Any, image: MetadataImage, topic: str = "") -> Iterator[tuple
 
 
 class Used:
-    """The topics and groups that the running test has used, and those that earlier tests have."""
+    """Tracks which topics and groups the current test has used, and which ones earlier tests used."""
 
     def __init__(self) -> None:
         self.now: dict[str, bool] = {}
@@ -113,8 +113,8 @@ class _Reader:
     Attributes:
         query: the offset and parameters of the last fetch. A failure report repeats that fetch as a dry run,
             to explain why the consumer is at its offset.
-        continues: whether the first fetch was at the offset where an earlier connection with the same client
-            id stopped.
+        continues: whether this connection resumed where an earlier connection with the same client id
+            stopped. That is so if its first fetch was at the offset that the earlier connection had reached.
         position: the offset that the consumer will fetch next, unless it seeks.
         received: the latest [start, end) ranges of offsets that the broker sent.
         problem: what was wrong with the last response: an error's name or "a corrupt batch".
@@ -167,9 +167,10 @@ class RecentTraffic:
 
     @property
     def fetches(self) -> dict[tuple[object, str, int], dict[str, Any]]:
-        """The progress of the most recently active consumers, by (connection, topic, partition).
+        """The fetch progress of the most recently active consumers.
 
-        Each value has the fields of a `_Reader`.
+        Each key is (connection, topic, partition). Each value is a `_Reader` converted to a dict, with fields
+        such as `client_id` and `position`.
         """
         return {key: asdict(self._readers[key]) for key in list(self._readers)[-_KEPT_MAX:]}
 
@@ -189,7 +190,10 @@ class RecentTraffic:
         }
 
     def restore(self, state: Mapping[str, Any]) -> None:
-        """After a broker restart, load what `state` returned in the broker's previous process."""
+        """After a broker restart, load the clients' activity from before the restart.
+
+        The argument is the result of the `state` method in the broker's previous process.
+        """
         self.errors, self.used.now = state["errors"], state["used"]
         self.leniencies = dict.fromkeys(state.get("leniencies", ()))
         for number, fields in enumerate(state["fetches"]):
@@ -215,9 +219,10 @@ class RecentTraffic:
         }
 
     def _check_topic(self, name: str, image: MetadataImage) -> None:
-        """If the topic was deleted or recreated, mark the fetches tracked for it as those of a deleted topic.
+        """Check whether a topic was deleted or recreated since the last check.
 
-        Also forget up to which offset each client id had received the topic's records.
+        If so, set `is_deleted` on the tracked fetches of that topic. Also discard the offsets that each
+        client id had reached in the topic.
         """
         topic, known = image.topics.get(name), self._topic_ids.pop(name, None)
         if topic is not None:

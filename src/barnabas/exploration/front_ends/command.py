@@ -1,4 +1,7 @@
-"""`barnabas run --explore`: gives each run of a command a fresh broker, with its services and proxies."""
+"""Runs the command of `barnabas run --explore`, with a fresh broker for each run.
+
+Each run also gets its own processes of the service under test, and its own proxies.
+"""
 
 import os
 import shlex
@@ -47,13 +50,13 @@ class Runs:
     """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
     Attributes:
-        trial: passes the latest run's fault to the brokers that the command starts, and collects their
-            results. Parallel runs each use their own copy of `Runs`, so that they do not share this
-            attribute.
+        trial: the directory that this process shares with the test brokers that the command starts itself.
+            They read the latest run's fault from it, and write their results to it. Each parallel run has its
+            own copy of `Runs`, and so its own `trial`.
         is_hit: the fault affected a request.
         seen: how many requests of each API each broker received.
-        spare: a running broker to reuse. It is set if the command ignores the broker that it is given, and
-            starts its own. Reusing one broker then saves starting a fresh one for every run.
+        spare: a running broker that every run reuses. It is set if the command starts its own broker and
+            ignores the one from `barnabas run`. Starting a fresh broker for each run would then waste time.
     """
 
     make: Callable[[], KafkaBase]
@@ -92,7 +95,10 @@ class Runs:
     def one(
         self, expectation: Expectation, fault: Fault | None
     ) -> Iterator[tuple[KafkaBase, dict[str, str]]]:
-        """Start a broker for one run of the command; yield it and the command's environment variables."""
+        """Start a broker for one run of the user's command, or reuse `spare`.
+
+        Yield the broker, and the environment variables to run the command with.
+        """
         if self.spare:
             root = self.spare.brokers[0].data_dir.parent
             with tempfile.TemporaryDirectory(dir=root, ignore_cleanup_errors=True) as folder:
@@ -134,7 +140,8 @@ class Runs:
         """After the command has ended, stop the services and gather the results from all brokers.
 
         This sets `is_hit` (whether the fault affected a request), `seen` (the request counts) and `histories`
-        (the recorded events). If the command started brokers of its own, their reports are stored in `trial`.
+        (the recorded events). The command may have started test brokers itself. Their failure reports are
+        then stored in `trial.reports`.
         """
         for service in kafka.hooks.services:
             service.stop()
@@ -195,7 +202,10 @@ class Reruns:
             self._runs.spare.close()
 
     def passed_test(self, show: Callable[[str], None]) -> driver.PassedTest:
-        """Return the command as a `PassedTest`. Its latest run must have passed without a fault."""
+        """Return the command as a `PassedTest`, which exploration can rerun with faults.
+
+        Call this only after the command has run without a fault and has passed.
+        """
         runs = self._runs
         runs.has_old_guest = runs.trial.has_old_guest
         if runs.is_broker_idle:

@@ -1,7 +1,11 @@
-"""Explores a test in another language, such as Java, whose test library does the reruns in its own process.
+"""Explores a test that is written in another language, such as Java.
 
-The library only runs the test and reports how it ended. `search` expects to call a function for each run, so
-it runs on its own thread, where that function blocks until the library reports back.
+That language's test library reruns the test in its own process. The library only runs the test and reports
+how each run ended.
+
+Exploration (`search`) expects a Python function that runs the test once. Here, that function asks the library
+for a run, and blocks until the library reports the result. Because of that blocking, `search` runs on its own
+thread.
 """
 
 from __future__ import annotations
@@ -70,8 +74,8 @@ class _Test:
 
     Attributes:
         steps: the queue to the library. An item is a request to run the test, the final result, or an error.
-        endings: the queue from the library. An item is one run's failure message (None if it passed) and
-            details. A bare None abandons the exploration.
+        endings: the queue from the library. After each run it gets a (failure message, details) pair, in
+            which the message is None if the test passed. None in place of a pair abandons the exploration.
         run: the run in progress.
         seen: the request counts of the latest run.
         brokers: how many brokers or clusters the latest run started.

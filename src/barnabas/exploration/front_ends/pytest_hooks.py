@@ -135,7 +135,10 @@ class Injector:
 
 
 class Rerunner(Injector):
-    """Base pytest plugin that records each test without a fault. A subclass reruns the tests that pass.
+    """The base of the pytest plugins that rerun tests with faults.
+
+    It runs each test once without a fault, and records that run's history. A subclass then reruns the tests
+    that passed.
 
     Args:
         timeout_s: a rerun may take this long plus twice the time of the first run.
@@ -161,17 +164,17 @@ class Rerunner(Injector):
             raise pytest.UsageError(str(error)) from None
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        """Refuse a wrong configuration file before any test runs."""
+        """Raise a usage error before any test runs if a configuration file is invalid."""
         for item in session.items:
             self._options_of(item)
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
-        """During a rerun, fail the test early once the recorded events decide the result.
+        """During a rerun, fail the test as soon as the recorded events make the run's result certain.
 
-        This saves waiting for the test's own timeout. The broker's wait methods give up, and the test
-        function is interrupted. A test that uses the session broker is not interrupted, because that could
-        leave its clients running against the broker that later tests share.
+        This saves waiting for the test's own timeout. Helpers such as `wait_for_records` stop waiting, and
+        the test function is interrupted. A test that uses the session broker is not interrupted, because that
+        could leave its clients running against the broker that later tests share.
         """
         directory, fixtures = self._directory, self._fixtures_of(pyfuncitem)
         with ExitStack() as stack:
@@ -186,11 +189,14 @@ class Rerunner(Injector):
 
     @property
     def _is_from_startup(self) -> bool:
-        """Whether to install the fault as soon as the broker starts, and not just for the test function.
+        """Whether to install the fault when the broker starts, and not just for the test function.
 
-        Fixtures may already run the service and write its input, so most faults must be active during setup.
-        The exception is a fault that clients retry, such as a dropped response, if it hits a single request
-        and has no topic or group filter.
+        Most faults must be active during setup, because fixtures may already run the service and write its
+        input. The result is False for a fault that meets all of these conditions:
+
+        - Clients retry after it, as they do after a dropped response.
+        - It hits a single request.
+        - It has no topic or group filter.
         """
         return self.fault is not None and not self.fault.counts_all_requests
 
@@ -299,7 +305,11 @@ class Rerunner(Injector):
         return _FIXTURES.isdisjoint(getattr(item, "fixturenames", ()))
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
-        """Rerun a test, and change the reports of its setup, call and teardown to show the result."""
+        """Rerun a test that has passed.
+
+        `reports` are pytest's reports for the test's setup, call and teardown. Update them to show the result
+        of the reruns.
+        """
         raise NotImplementedError
 
     @pytest.hookimpl(tryfirst=True)

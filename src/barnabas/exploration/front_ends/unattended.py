@@ -1,4 +1,4 @@
-"""Runs the command of `barnabas run` without a terminal, within a time limit."""
+"""Runs the user's command, as given to `barnabas run`, without a terminal and with a time limit."""
 
 import os
 import signal

@@ -1,1 +1,4 @@
-"""Chooses the faults of an exploration, and where each one hits, from a run without a fault."""
+"""Plans an exploration: which faults to inject, and where.
+
+The plan is based on what happened when the test ran without a fault.
+"""

@@ -1,4 +1,7 @@
-"""One fault that exploration plans to inject: how it is written on the command line, parsed and installed."""
+"""Defines `Fault`, which describes one fault that exploration plans to inject.
+
+A `Fault` can be formatted as a command-line option, parsed from such an option, and installed on a broker.
+"""
 
 from __future__ import annotations
 
@@ -52,9 +55,10 @@ PROGRESS_KINDS: Final = {
     for kind in _METHODS.values()
     if kind.changes_input and kind.variant_of
 }
-"""Maps the weaker variant of an unusual-input fault to the full fault, as `poison_progress` to `poison`.
+"""Maps the weaker variant of an unusual-input fault to the full fault.
 
-The weaker variant checks only that the service keeps consuming. The full fault also checks its output.
+For example, it maps `poison_progress` to `poison`. After the weaker variant, exploration checks only that the
+service keeps consuming. After the full fault, it also checks the service's output.
 """
 
 _QUALIFIER: Final = re.compile(
@@ -77,11 +81,14 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
 
 
 def _names(given: str, own: str, is_pattern: bool) -> bool:
-    """Whether a name in the user's `accept` list (`given`) matches a fault's topic, group or server (`own`).
+    """Whether a name in the user's `accept` list matches a fault's topic, group or server.
 
-    `is_pattern` says that the `accept` entry ended in `*`, and that the caller has removed that `*`. An empty
-    `given` then matches any name. The `*` may also have been part of a name such as `orders-*`. So a `given`
-    of `orders-` then matches an `own` of `orders-*`.
+    Args:
+        given: the name in the `accept` entry.
+        own: the name of the fault's topic, group or server.
+        is_pattern: the `accept` entry ended in `*`, which the caller has removed. Two more cases then match.
+            An empty `given` matches any name. And `orders-` matches `orders-*`, because the removed `*` may
+            have been the end of that name.
     """
     return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
 
@@ -95,11 +102,13 @@ class Fault:
         broker: the broker that gets the fault, as an index into a cluster's `brokers`; every broker if None.
         topic, group: if set, the fault hits only requests for this topic or group.
         is_lasting: the fault hits every matching request instead of only one.
-        input: the input topic whose records the broker withholds as part of the fault, if that is not
-            `topic`.
-        others: faults in other Kafka APIs that are injected in the same run as this one.
-        from_record, target, only: further filters, which select the record, the server, and the topics or
-            groups that the fault hits. See `faults.Match`, `faults.CallMatch` and `FaultRule` respectively.
+        input: for a fault that also withholds input records, the topic of those records. For example,
+            `refuse_alone` fails a write to `topic` while it withholds records of `input`. Empty if the
+            withheld records are those of `topic`.
+        others: further faults, in other Kafka APIs, to inject in the same run as this one.
+        from_record, target, only: further filters. `from_record` selects the record at which the fault begins
+            (see `faults.Match`). `target` selects the database or other server (see `faults.CallMatch`).
+            `only` selects the topics or groups (see `FaultRule`).
         is_compared: when the fault is replayed, also run the test without it and compare the output. This
             matters only for faults that clients retry, because the others are always compared.
     """
@@ -150,7 +159,7 @@ class Fault:
 
     @property
     def needs_comparison(self) -> bool:
-        """Whether judging a replay of this fault needs a run without the fault to compare with."""
+        """Whether a replay of this fault must be compared with a fault-free run of the same test."""
         return self.is_compared or not self.spec.is_retried
 
     @property
@@ -164,9 +173,10 @@ class Fault:
 
     @property
     def file(self) -> str:
-        """The name of the file that passes this fault to a test broker of Barnabas 0.8.0 or earlier.
+        """The name of the file in which a test broker of Barnabas 0.8.0 or earlier looks for this fault.
 
-        Empty if those versions do not support this kind of fault.
+        Exploration uses files to pass a fault to a test broker in another process. The name is empty if those
+        versions do not support this kind of fault.
         """
         if not self.spec.file:
             return ""

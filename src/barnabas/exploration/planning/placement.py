@@ -31,9 +31,9 @@ automatic commit happens during the delay.
 _PROMPT_MS: Final = 1_500
 _CLOSING_MS: Final = 500
 _TIMER_MS: Final = 4_000
-"""A commit within this time of joining the group is assumed to be explicit, and not an auto-commit.
+"""An offset commit that comes within this time after a consumer joins its group is assumed to be explicit.
 
-The time is shorter than the default auto.commit.interval.ms.
+An auto-commit would come later, because the default auto.commit.interval.ms is longer than this.
 """
 
 _CALLS_MAX: Final = 4
@@ -54,7 +54,8 @@ class Sites:
         other_written: topics besides `outputs` whose Produce requests may get faults. They are the service's
             internal topics that nobody read, such as changelogs, and any input topics that the user's filters
             select.
-        supplies: the topics that are treated as input, although their producer may be the service under test.
+        supplies: the topics that exploration treats as input without being sure. The service under test, and
+            not the test, may have written them. So their Produce requests may get faults too.
         inferred_test_readers: the consumer groups that seem to belong to the test, although neither the user
             nor the testing library says so.
     """
@@ -80,13 +81,15 @@ class Placement:
         place: a function that takes the `Sites` and a template fault with no arguments or filters. It yields
             one list of faults to try for each suitable topic, group or server.
         description: the text for docs/reference/exploration.md.
-        tests: the guarantees that a run must positively show to be called safe, such as `NO_LOSS`. If the
-            evidence for one is inconclusive, the run is "not judged".
+        tests: the guarantees that this fault is meant to test, such as `NO_LOSS`. A run is reported as safe
+            only if it shows that each of them held. If the evidence for one is inconclusive, the run is
+            reported as "not judged".
         aims_at: the bugs that the fault looks for, such as "lost". Once one is found at a topic, group or
             server, further faults of this kind there are skipped.
         redelivers: the fault is meant to make the service receive records a second time. A run in which that
             does not happen proves nothing.
-        checks: the guarantees that are checked at all after this fault; by default, every one.
+        checks: the guarantees for which a violation is looked for after this fault. The default is all of
+            them.
         fallback: the name of the fault to try instead if this one could not be injected.
     """
 
@@ -102,16 +105,18 @@ class Placement:
 def group_filter(group: str) -> str:
     """Return the name with which a fault selects a consumer group, such as `billing-*` for `billing-*#2`.
 
-    In recorded names, `*` replaces a random part, and `#N` numbers the groups that then have the same name. A
-    fault cannot use that number, and tells such groups apart by their topic instead.
+    In a recorded group name, `*` replaces a random part such as a UUID. Two groups can thus both become
+    `billing-*`, so a suffix such as `#2` tells them apart. A fault's group filter cannot use that suffix. The
+    fault distinguishes such groups by their topic instead.
     """
     return group.partition("#")[0] if "*" in group else group
 
 
 def _commits_promptly(base: Ledger, group: str) -> bool:
-    """Whether a group commits as soon as it has processed records, judged by its first commit.
+    """Whether a consumer group commits its offsets as soon as it has processed records.
 
-    A commit from the auto-commit timer does not count, and neither does one made when the consumer closes.
+    Only the group's first commit is examined. The result is False if that commit seems to come from the
+    auto-commit timer, or from closing the consumer.
     """
     history = base.history
     start = next((event for event in history.of("joined", "assigned") if event.group == group), None)
@@ -247,9 +252,10 @@ def _calls_of_first_record(account: Account) -> list[Event]:
 
 
 def _calls_around_first_output(base: Ledger, account: Account) -> list[Event]:
-    """Return the database or HTTP calls around the service's first output record.
+    """Return up to four of the service's database or HTTP calls, from around its first output record.
 
-    The two calls before that record come first, in reverse order, and then the two calls after it.
+    The order is: the last call before that record, the call before that one, the first call after the record,
+    and the second call after it.
     """
     first = min((batch.number for output in base.outputs for batch in output.effects), default=0)
     before = [call for call in account.effects if call.number < first]
@@ -266,9 +272,10 @@ def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fau
     These are the service's last calls before its first offset commit, and its last calls for the first input
     record.
 
-    A fault normally selects a call by its position, such as the third call. But the position of the call that
-    ends a batch varies with the batch size. So if that call has the same content in every run, as COMMIT
-    does, the fault selects it by a hash of its content.
+    A fault normally selects a call by its position, such as the third call. That is unreliable for the last
+    calls before an offset commit. For example, a service may insert a row for each polled record and then
+    send COMMIT. The position of COMMIT then depends on how many records the poll returned. So if such a call
+    has the same content in every run, the fault selects it by a hash of that content.
     """
     if not account.groups:
         return [_at_call(fault, call) for call in _calls_around_first_output(sites.base, account)]
@@ -349,8 +356,9 @@ def _rebalance_held(sites: Sites, fault: Fault) -> Queues:
 def _at_inputs_of_service(sites: Sites, fault: Fault) -> Queues:
     """Yield a copy of the fault for each input topic of the service.
 
-    A consumer that writes nothing may be the test itself. So its topic is skipped, unless the user or the
-    testing library has said which clients are the service's.
+    A consumer that writes nothing may belong to the test, and not to the service. So a topic is skipped if
+    its consumers write no records and make no calls, and the run wrote no table rows either. That rule does
+    not apply if the user or the testing library has said which clients are the service's.
     """
     base = sites.base
     workers = {group for account in base.accounts for group in account.groups}

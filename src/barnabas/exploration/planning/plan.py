@@ -31,9 +31,9 @@ DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQ
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
 Place = tuple[tuple[str, str], ...]
-"""The name of a table, topic or other thing that exploration could not check, as (key, value) pairs.
+"""Identifies something that exploration could not check, such as a table or a topic.
 
-An example is `(("table", "orders"),)`.
+It is a tuple of (key, value) pairs. For example, `(("table", "orders"),)` is the table `orders`.
 """
 
 
@@ -101,11 +101,13 @@ class Scope:
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request should get no fault, because the test sent it and not the service.
 
-        Sometimes exploration has to guess which clients are the test's. It then spares only the requests that
-        write the service's input topics.
+        If nobody has said which clients are the test's, exploration has to guess. It then spares only the
+        requests that write the service's input topics.
 
-        No request is spared if the user has named the topics or clients that get faults. Nor is any spared if
-        exploration has to guess and the only kind of fault is `requests`.
+        In two cases, no request is spared:
+
+        - The user has named the topics or clients that get faults.
+        - Exploration has to guess, and the user has selected `requests` as the only kind of fault to explore.
         """
         roles = roles_of(base, self.roles)
         if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):
@@ -137,7 +139,7 @@ class Plan:
             test reads itself.
         written: maps each output topic's name pattern, such as `invoices-*`, to its real name.
         source: who said which clients are the service's: "your option" or "the testing library". It is empty
-            if that was only inferred for at least one broker.
+            if exploration had to guess the service's clients on any of the test's brokers.
         gaps: the tables, topics and other things that no run can check, each with the reason.
     """
 

@@ -1,4 +1,7 @@
-"""Splits an HTTP request body into its elements, so that batching does not make runs look different."""
+"""Splits an HTTP request body into its elements, such as the items of a JSON array or the lines of a text.
+
+Runs are compared by these elements. So one request with two items equals two requests with one item each.
+"""
 
 import hashlib
 import json

@@ -22,8 +22,9 @@ READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
 """The longest time that a database call of the service waits for a table snapshot that is in progress.
 
-The service's first call triggers a snapshot, and its other calls wait until that is done. But the function
-that takes the snapshot may make such a call itself. Without a limit, it would wait for itself.
+The service's first database call triggers a snapshot. Other calls to that database wait until the snapshot is
+done. But the function that takes the snapshot may query the same database, for example through the same
+proxy. Without a limit, that query and the snapshot would wait for each other forever.
 """
 
 Rows = Counter[tuple[str, str]]
@@ -67,8 +68,9 @@ class Observers:
     They are called only during an exploration. Thread-safe.
 
     Attributes:
-        restore: a hook for tests that empty their tables as cleanup. It takes the name of an `Observer` and
-            the rows just read, and returns them together with the rows that the test deleted.
+        restore: a function that adds deleted rows back to a snapshot, for tests that empty their tables as
+            cleanup. Its arguments are the name of an `Observer` and the rows that were just read. It returns
+            those rows plus the rows that the test deleted.
         left_out: case-insensitive glob patterns for the names of tables to omit from snapshots.
     """
 
@@ -127,9 +129,9 @@ class Observers:
         done.set()
 
     def allow_early_readings(self, seconds: float) -> None:
-        """Set the total time that table snapshots taken with `read_early` may delay the test from now on.
+        """Set a time budget for `read_early`, which blocks the test while it snapshots the tables.
 
-        0 disables those snapshots.
+        All later calls of `read_early` share these `seconds`. With 0, it takes no snapshots.
         """
         self._early_s = seconds
 

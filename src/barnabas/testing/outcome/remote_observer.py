@@ -1,7 +1,8 @@
 """Reads the service's stored data through a callback in a test library of another language, such as Java.
 
-The test server cannot send requests. So the library blocks in `next` until the data is needed, runs its
-callback, and passes the result to its following call of `next`.
+The test server only responds to JSON-RPC requests, and cannot call the library. So the library uses long
+polling. It calls `next`, which blocks until the data is needed. It then runs its callback, and calls `next`
+again with the callback's result.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ from typing import Final
 _READING_S_MAX: Final = 15
 """How long a thread waits for the result of the test library's callback.
 
-It is longer than `observers.READ_TIMEOUT_S`, so that a slow callback is reported as exceeding
-`READ_TIMEOUT_S` and not this limit.
+It is longer than `observers.READ_TIMEOUT_S`, so that `READ_TIMEOUT_S` expires first. The error for a slow
+callback then names that timeout.
 """
 
 

@@ -1,7 +1,8 @@
 """Normalises the data read from a service's database or HTTP requests into rows that can be compared.
 
 A row is the JSON text of an object whose values are scalars. Nested fields become columns with dotted names,
-so that one field which is new in each run does not hide the others.
+such as `user.id`. One nested field may have a different value in every run, as a generated id does. The
+fields next to it can then still be compared.
 """
 
 from __future__ import annotations
@@ -50,9 +51,11 @@ def text_of(data: bytes) -> str:
 
 
 def _number(value: float | Decimal) -> Scalar:
-    """Round a float for comparison, because the last digits of a sum depend on the order of addition.
+    """Normalise a number, so that it can be compared between runs.
 
-    A decimal with more than 14 significant digits becomes text.
+    A whole number becomes an int. A float is rounded to 14 significant digits, because the last digits of a
+    sum depend on the order of addition. A `Decimal` is never rounded. It becomes a string if it has more than
+    14 significant digits, and a float otherwise.
     """
     if value == int(value):
         return int(value)
@@ -126,9 +129,10 @@ def _entries(name: str, result: object) -> Iterator[tuple[str, object]]:
 
 
 def rows_of(name: str, result: object, now: datetime) -> Counter[tuple[str, str]]:
-    """Convert what a function passed to `observe` returned into rows, and count each distinct row.
+    """Convert `result` into rows, and return how often each distinct row occurs.
 
-    The keys are (table name, row as JSON text). Rows that come without a table name get `name`.
+    `result` is the return value of a function that was passed to `observe`. Each row is counted under the key
+    (table name, row as JSON text). If `result` gives no table name for a row, `name` is used.
 
     Raises:
         ValueError: there are too many rows or bytes.

@@ -24,9 +24,14 @@ Such a table is one that the database user may write to, but not read in full.
 SEQUENCES: Final = "(sequences)"
 """The name of a pseudo-table that describes the database's standalone sequences, which no column owns.
 
-It has two kinds of row. One describes a sequence: its `name`, `next` value and `block` size. The other
-describes a `table` and `column` that the service may fill from a sequence. That column is an integer primary
-key or refers to one, and `key_table` and `key` name that primary key. JdbcSchema.java writes the same rows.
+It has two kinds of row:
+
+- A row for each sequence. Its fields are `name`, `next` (the next value) and `block` (the block size).
+- A row for each column that the service may fill from a sequence. Such a column is an integer primary key, or
+  a foreign key to one. The fields `table` and `column` name the column. The fields `key_table` and `key` name
+  the primary key.
+
+JdbcSchema.java writes the same rows.
 """
 
 _SEQUENCE_COLUMNS: Final = frozenset(("sequence_name", "next_val", "sequence_next_hi_value"))
@@ -42,8 +47,9 @@ class UnreadableError(Exception):
 def _may_be_mark(value: object) -> bool:
     """Whether a value in an auto-increment column may be an id that exploration put into an input record.
 
-    Generated keys are left out when rows are compared, because they differ between runs. But exploration can
-    add input records with unique nine-digit ids, which a service may store as its keys. Those must be kept.
+    The values of such a column are normally left out when rows are compared, because they differ between
+    runs. But exploration can add input records with unique nine-digit ids, called *marks*. The service may
+    store a mark in this column as the row's primary key. So a value that may be a mark is not left out.
     """
     return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
 
@@ -59,7 +65,8 @@ class Catalog:
     Attributes:
         sources: each table's name -> the SQL that names the table in a FROM clause.
         generated: the key columns that the database fills from a counter, such as AUTO_INCREMENT. `read`
-            omits their values, which differ between runs because a rollback skips some.
+            omits their values. A transaction that is rolled back still uses up counter values, so the same
+            row can get different keys in different runs.
         references: each column of a foreign key, with the column that it refers to.
         unreadable: the tables that the database user may write but not fully read.
         sequence_queries: SQL queries for the name, next value and block size of each standalone sequence,

@@ -1,4 +1,7 @@
-"""The login that a database URL describes, in the styles of libpq, SQLAlchemy, JDBC and R2DBC."""
+"""Parses a database URL into the address, credentials and options for logging in.
+
+The URL formats of libpq, SQLAlchemy, JDBC and R2DBC are supported.
+"""
 
 import ssl
 from dataclasses import dataclass, field
@@ -14,7 +17,8 @@ from barnabas.testing.proxy import split_address
 class Login:
     """The parts of a database URL.
 
-    A missing part is empty, and the names in `options` are in lower case without - and _.
+    A part that the URL lacks is empty. `options` holds the URL's query parameters. Their names are converted
+    to lower case and stripped of hyphens and underscores, so `SSL_Mode` becomes `sslmode`.
     """
 
     host: str

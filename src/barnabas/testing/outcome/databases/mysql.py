@@ -1,6 +1,7 @@
 """Reads the tables of a MySQL or MariaDB database.
 
-In a deadlock between a query and DROP TABLE, the server fails the query. The reader then tries again.
+A query from this module can deadlock with another client's DROP TABLE. The server then aborts the query, and
+this module reads the tables again.
 """
 
 import socket
@@ -38,7 +39,11 @@ _REFERENCES: Final = """
 
 
 def read(login: Login, server: socket.socket) -> Tables:
-    """Log in and return the tables. Locked tables are retried until the caller shuts the socket down."""
+    """Log in to the database, and return the rows of its tables.
+
+    `server` is a socket that is connected to the database. While a table is locked, the read is retried with
+    no time limit. The caller can abort the read by shutting `server` down.
+    """
     if not login.database:
         raise UnreadableError("the URL names no database")
     tls = login.tls()

@@ -1,7 +1,8 @@
 """Reads the tables of a PostgreSQL database.
 
-All tables are locked before the snapshot begins, because TRUNCATE ignores snapshots. The reader never waits
-for a lock, so it cannot be part of a deadlock: it rolls back and tries again.
+All tables are locked before the snapshot begins, because TRUNCATE ignores snapshots. If a lock is not
+available at once, this module rolls back and tries again. It never waits for a lock, so it cannot be part of
+a deadlock.
 """
 
 import getpass
@@ -76,7 +77,11 @@ _REFERENCES: Final = """
 
 
 def read(login: Login, server: socket.socket) -> Tables:
-    """Log in and return the tables. Locked tables are retried until the caller shuts the socket down."""
+    """Log in to the database, and return the rows of its tables.
+
+    `server` is a socket that is connected to the database. While a table is locked, the read is retried with
+    no time limit. The caller can abort the read by shutting `server` down.
+    """
     tls = login.tls(os.environ.get("PGSSLMODE") or "prefer")
     if tls is None:
         server, tls = _with_tls_if_offered(server, login.host), False
@@ -133,7 +138,7 @@ def _snapshot(query: Query) -> Tables | None:
 
 
 def _catalog(query: Query) -> Catalog:
-    """Describe the tables, except those that the user can neither read nor write."""
+    """Describe the tables, except those that the logged-in database user can neither read nor write."""
     catalog = Catalog(sequence_queries=[_FREE_SEQUENCES])
     for table, column, source, is_readable, is_writable, is_serial, is_integer_key in query(_COLUMNS):
         if is_readable:

@@ -1,6 +1,7 @@
 """Reads the tables of a SQLite database from a temporary copy, so that the service's file is not locked.
 
-The copy may be taken in the middle of a write. SQLite then recovers it as it would after a crash.
+The service may be in the middle of a write when the copy is taken. When SQLite opens the copy, it runs its
+normal crash recovery on it.
 """
 
 import re

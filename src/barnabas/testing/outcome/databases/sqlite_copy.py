@@ -1,4 +1,6 @@
-"""A program that copies a SQLite database as a crash would leave it, without taking a lock.
+"""A program that copies a SQLite database, with its journal or WAL file, without taking a lock.
+
+The copy may include an unfinished write, just as the files would after a crash.
 
 Even a read lock would make the service's commit fail, if the service has set no busy timeout.
 
