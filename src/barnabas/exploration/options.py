@@ -53,17 +53,17 @@ class Options:
     """The options of one exploration.
 
     Attributes:
-        budget: the maximum number of runs with faults that are planned for one test.
-        timeout_s: the time limit of a rerun is this many seconds plus twice the duration of the test's first
-            run.
-        accepted: the user's `accept` list, which names the bugs, differences in output and things that cannot
-            be checked that should not fail the test.
-        is_strict: the test also fails if its output differs under a fault, or if something cannot be checked,
-            unless `accepted` allows that.
+        budget: the maximum number of runs with faults to plan for one test.
+        timeout_s: the fixed part of a rerun's time limit. Twice the duration of the test's first run is added
+            to it.
+        accepted: the user's `accept` list. Each entry names a result that should not fail the test. The
+            result is a bug, a difference in output, or something that cannot be checked.
+        is_strict: the test also fails if its output differs under a fault, or if something cannot be checked.
+            An entry in `accepted` can allow either.
         is_verbose: each run is shown.
         file: the configuration file that was read.
-        unread_files: the barnabas.toml files in subfolders of the working directory that were ignored,
-            because the test command does not show which folder its tests are in.
+        unread_files: the ignored barnabas.toml files in subfolders of the working directory. They were
+            ignored because the test command does not show which folder its tests are in.
     """
 
     spelling: Spelling

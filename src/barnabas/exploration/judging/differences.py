@@ -25,13 +25,14 @@ _KEY: Final = attrgetter("key")
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
     """Return how a run's output differs from that of a run without a fault.
 
-    The list is empty if the service may not have finished its work. Faults that write a backlog of extra
-    input records are different: their output is checked separately, whether or not the service has finished.
+    The list is empty if the service may not have finished its work. There is one exception. If the fault
+    wrote a backlog of extra input records, `copies.differences` checks the output, even if the service has
+    not finished.
 
     Args:
-        set_aside: a note such as "what is missing went to orders-dlq" if dead letters explain all missing
-            output, and otherwise "". With a note, missing output is not reported, and the note is appended to
-            each remaining difference.
+        set_aside: a note such as "what is missing went to orders-dlq". Pass it if dead letters explain all
+            missing output, and otherwise pass "". If there is a note, missing output is not reported. The
+            note is appended to the text of each other difference.
     """
     if run.service.backlog:
         return _first_of_each(copies.differences(run))
@@ -106,11 +107,14 @@ def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
 
 
 def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record]]) -> list[_Identity]:
-    """Return functions that identify a record for comparison, ignoring JSON fields that vary between runs.
+    """Return functions that pick the part of a record to compare, without the JSON fields that vary.
 
-    A field varies, as a timestamp does, if it differs between the fault-free runs `usual` and `repeats`. The
-    first function includes the record's key, and the second does not. A record with no stable field is
-    identified by its whole value. The list is empty if no field varies.
+    A field varies if it differs between runs without a fault, as a timestamp does. `usual` has a topic's
+    records from one such run, and `repeats` has them from each further run.
+
+    Return an empty list if no field varies. Otherwise return two functions. The first picks the record's key
+    and the stable fields of its value. The second picks only those fields. If a value has no stable field,
+    both use the whole value instead.
     """
     first, *others = ([field_hashes(record.value) for record in records] for records in (usual, *repeats))
     varying = {
@@ -128,8 +132,13 @@ def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record
 
 
 def _identity(run: Ledger, topic: str) -> _Identity | None:
-    """Return a function that picks the part of a record to compare between runs, such as key and value.
-    Return None if no part is the same in all fault-free runs.
+    """Return a function that picks the part of a topic's records to compare between runs.
+
+    The part must be the same in all runs without a fault. The key and value together are tried first. Smaller
+    parts follow, down to the key alone. If there is only one run without a fault, it is enough that the part
+    matches for one record of that run and one record of `run`.
+
+    Return None if every part varies, or if some records were counted but not recorded individually.
     """
     now, usual = run.topic(topic), run.base.topic(topic)
     if len(now.records) < now.count or len(usual.records) < usual.count:

@@ -14,9 +14,10 @@ from barnabas.testing.kinds import AddAborted, OddInput, Restart
 
 
 class Nature(Enum):
-    """How a fault appears to the application.
+    """What the application notices of a fault.
 
-    It is hidden by the client's retries, or it shows as a delay, as an error, or as unusual input.
+    With RETRIED it notices nothing, because the Kafka client retries the request. With the other values it
+    sees a delay, an error, or unusual input such as a tombstone.
     """
 
     RETRIED = auto()
@@ -32,8 +33,8 @@ class Disturbance:
     Attributes:
         label: the fault's name, such as "poison". If the service mishandles the input that the fault added,
             the bug is reported under this name.
-        unusual: for a fault that gives the service unusual input, the words for that input in a report, such
-            as "a tombstone". Empty for other faults.
+        unusual: the phrase that a report uses for the unusual input that the fault causes, such as "a
+            tombstone". Empty if the fault causes no unusual input.
     """
 
     nature: Nature
@@ -72,11 +73,13 @@ class TopicEntry:
     Attributes:
         count: how many records clients produced, not counting aborted ones.
         batches: the batches that clients produced, without aborted ones.
-        updates: the topic's records, including those that `records` omits because of `is_table`.
+        updates: like `records`, but if `is_table` is set, it also has the earlier records of each key.
         stored: all stored batches, including aborted ones and the retries of idempotent producers.
-        is_itemised: the run recorded each of the topic's records with its offset, and not just their number.
-        is_joined_first: a group was assigned the topic while it was empty. Such a group gets every record
-            even with auto.offset.reset=latest, so the run cannot reveal that setting.
+        is_itemised: True if the run recorded each of the topic's records with its offset. Otherwise it may
+            have recorded only how many there were.
+        is_joined_first: True if a consumer group was assigned the topic while the topic was empty. Such a
+            group gets every record, even with auto.offset.reset=latest. So the run cannot show whether the
+            group uses that setting.
     """
 
     def __init__(self, history: History, name: str, *, is_table: bool = False) -> None:
@@ -129,14 +132,17 @@ class ServiceEntry:
     """What happened to the service under test in one run: its starts, exits, calls and failures.
 
     Attributes:
-        calls: its database and HTTP calls, without background calls. They show that it was active, but not
-            what it stored.
+        calls: the service's database and HTTP calls, except background calls such as health checks. The calls
+            show that the service was active. They do not show what it stored.
         failures: each Kafka send, database call or HTTP call that the service saw fail.
         end_ms: the latest time at which the service may have been running.
-        is_awaited: the service kept running after the test's body, and exploration waited for it to catch up.
-        unsettled: the event at which exploration gave up waiting, if the service still had lag.
-        lifted: for a fault that keeps refusing the service's output, the event at which that fault ended.
-        backlog: the event at which exploration began to write extra input, after the test's body.
+        is_awaited: True if the service kept running after the test's body, and exploration waited for it to
+            consume its input.
+        unsettled: the event that says that exploration gave up this wait while the service still had lag.
+            None if exploration did not give up.
+        lifted: the event that marks the end of a fault that kept rejecting the service's writes, or None.
+        backlog: the event that marks the start of the extra input that a fault wrote after the test's body,
+            or None.
         failed_replica: an event that says why a fault could not run a second instance of the service.
         lacks_server: a proxy between the service and a database or HTTP server could not reach that server.
     """

@@ -306,11 +306,13 @@ class Ledger:
         return min(later, key=lambda sent: sent.number, default=None)
 
     def is_replay(self, keys: Collection[str] = (), topic: str = "") -> bool:
-        """Whether duplicate output came from reprocessing finished input, not from retrying unfinished work.
+        """Whether the service wrote duplicate output because it processed finished input a second time.
 
-        Input is finished if its offset was committed before the fault hit or the service exited. For a fault
-        that adds or changes input records, the result is True whenever no offset commit was refused after the
-        fault.
+        An input record is finished if its offset was committed before the fault hit, or before the service
+        exited. Duplicates from a retry of unfinished input do not count.
+
+        Faults that add or change input records are a special case. Under such a fault, all duplicates count,
+        unless the broker refused an offset commit after the fault hit.
 
         Args:
             keys: the record keys of the duplicates. If each is also the key of an input record, only the

@@ -21,11 +21,15 @@ def _spare_tables(run: Ledger) -> list[tuple[str, str]]:
 
 
 def dead_letters(run: Ledger) -> dict[str, list[str]]:
-    """Find the service's dead letters: map each dead letter topic or error table to the record keys in it.
+    """Map the name of each dead letter topic or error table to the record keys of its dead letters.
 
-    A record or row is a dead letter if it has the key or value of an input record or of a refused record, and
-    the run without a fault lacks it. A topic that the service itself consumes is a retry topic, and is left
-    out. The result is empty if no send or call of the service failed.
+    An output record or table row is a dead letter if two things hold:
+
+    - It has the key or value of an input record, or of a record that the broker refused.
+    - The service did not write it in the run without a fault.
+
+    A topic that the service itself consumes is a retry topic, and is left out. The result is empty if none of
+    the service's Kafka sends, database calls or HTTP calls failed.
     """
     if not run.service.failures:
         return {}
@@ -51,11 +55,11 @@ def detours(run: Ledger) -> set[str]:
     """Return the topics and tables to which the service may have diverted input that it failed to process.
 
     Examples are a retry topic and an error table. A topic counts if it has more records than in the run
-    without a fault. A table counts if it has new rows although the service normally does not write to it. A
+    without a fault. A table counts if it has new rows, although the service normally does not write to it. A
     table is returned as "table NAME".
 
-    Exploration may have searched a normally unused topic or table for the input records. If nothing in it
-    refers to one, it is left out.
+    There is one exception, for a topic or table that the service normally does not write to. It is left out
+    if exploration searched its content, and found no reference to any input record.
     """
     unrelated = [quote for quote in run.outcome.quotes if not quote.count]
     topics = run.surplus.keys() - {

@@ -1,8 +1,10 @@
 """Matches output records to the input records that caused them, by key.
 
 A test may generate new keys in each run, so input and output are matched within one run. The run without a
-fault shows how many output records to expect for a key. If that run used other keys, they are paired in order
-of first appearance: this run's third key expects as much output as that run's third key.
+fault shows how many output records to expect for each key.
+
+If the two runs use different keys, their keys are paired in order of first appearance. For example, if the
+third key of the run without a fault caused two output records, two are expected for this run's third key.
 """
 
 from __future__ import annotations

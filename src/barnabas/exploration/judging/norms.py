@@ -1,10 +1,12 @@
 """Computes each table's expected content, called its *norm*, and how a run differs from it.
 
-The norm is what the runs without a fault agree on. A column whose values differ between those runs is left
-out of the rows. If the runs still disagree on a table's rows, only the number of rows written is checked.
+The norm is learned from several runs without a fault. A column whose values differ between those runs, such
+as a timestamp, is ignored. If the rows differ even in the remaining columns, only the number of rows written
+is checked.
 
-If a table has the same size at the end of each of those runs, all its rows are compared. Otherwise, as when
-the test never empties the table, only the rows that each run wrote are compared.
+Normally a table has the same size at the end of each of those runs, and all its rows are compared. But the
+size may vary, for example because the test never empties the table. Then only the rows that a run wrote are
+compared.
 """
 
 from __future__ import annotations
@@ -22,10 +24,10 @@ from barnabas.testing.outcome.rows import Scalar
 Row = dict[str, Scalar]
 
 _PAIRED_MAX: Final = 200
-"""The most unexpected rows of a table that are matched to the expected rows that they resemble.
+"""How many of a table's unexpected rows, at most, are paired with a similar expected row.
 
-A matched row is reported as changed. Matching takes quadratic time, so further rows are just reported as
-missing or extra.
+Each pair is reported as one changed row. Pairing takes quadratic time, hence the limit. Rows beyond the limit
+are reported as missing or extra.
 """
 
 
@@ -37,15 +39,19 @@ class Norm:
 
     Attributes:
         columns: the columns whose values are the same in all baselines. Only these are compared.
-        rows: the rows that are expected at the end of a run. If `grows` is set, only those that a run adds.
+        rows: the rows that the table should have at the end of a run. If `grows` is set, this lists only the
+            rows that a run should add.
         replaced: the rows that exist before a run, and that the service updates or deletes.
-        timed: rows that a timer writes regardless of input, so their number is not compared.
-        grows: the baselines end with different numbers of rows, as when the test never empties the table.
-        written_count: the most rows that one baseline changed.
+        timed: the rows that a timer writes regardless of input. How often they occur is not compared.
+        grows: True if the table's final size differs between the baselines, as when the test never empties
+            the table.
+        written_count: the highest number of rows that any one baseline changed.
         gains: for each numeric column that is not reset between runs, such as an account balance, how much
             one run adds to the column's sum.
-        is_steady: the baselines agree on the table's rows. Otherwise only `fewest` is compared.
-        fewest: if the baselines disagree, the least number of rows that any of them wrote.
+        is_steady: True if all baselines gave the same rows. If False, the rows are not compared. Only the
+            number of rows that a run wrote is checked, against `fewest`.
+        fewest: the lowest number of rows that any one baseline wrote. It is used only if `is_steady` is
+            False.
         is_requests: the "table" is a list of the HTTP requests that the service sent, one per row.
     """
 

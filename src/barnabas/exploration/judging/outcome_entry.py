@@ -38,18 +38,21 @@ class LateWrite(NamedTuple):
 class OutcomeEntry:
     """A run's tables and HTTP requests, compared with those of the runs without a fault.
 
-    Some faults write extra input: copies of the test's input records, each with a unique id. Exploration then
-    searches the service's output for those ids. `traces` and `probes` hold the results.
+    Some faults produce extra input records, by copying the test's input records. Each extra record gets a
+    unique id. Exploration then searches the service's output for the ids. `traces` and `probes` hold the
+    results.
 
     Attributes:
         written: the expected content of each table that the service changes in a run without a fault.
-        final: the event that starts the last snapshot of the tables, which is the one compared.
-        traces: an event for each topic or table in which such ids were found at the end of the run. It lists
-            the input offsets of the copies with those ids.
-        probes: like `traces`, but from an earlier search, just before the fault, when only a few trial copies
-            had been sent.
-        quotes: an event for each topic or table that may hold dead letters after a failed send or call. It
-            lists the input records that were found there.
+        final: the event that marks the start of the last snapshot of the tables. That snapshot is compared
+            with the expected content.
+        traces: the result of the search at the end of the run. There is one event for each topic or table
+            that contains any of the ids. The event lists the offsets of the extra input records whose ids are
+            there.
+        probes: like `traces`, but from a search just before the fault. Only a few extra records had been sent
+            by then, as a trial.
+        quotes: the result of a search for dead letters after a failed send or call. There is one event for
+            each topic or table that was searched. The event lists the input records that were found there.
     """
 
     def __init__(self, run: History, base: History, roles: Roles) -> None:
@@ -120,9 +123,11 @@ class OutcomeEntry:
     def unchanged(self) -> list[str]:
         """The names of the observed databases and HTTP servers in which a lost write would go unnoticed.
 
-        These are the ones that the runs without a fault did not change, or changed differently each time. An
-        HTTP server that only gets lookups is left out. So is anything that the user declared to be the
-        service's input.
+        A lost write goes unnoticed if the runs without a fault wrote nothing there, or wrote something
+        different each time.
+
+        An HTTP server is not listed if the service only reads from it. A database or server is not listed
+        either if the user gave it the role `input`.
         """
         sources, changed = self._base.readings.sources, {norm.observer for norm in self.written}
         has_rows = {norm.observer for norm in self._base.norms}
@@ -137,8 +142,9 @@ class OutcomeEntry:
     def unchanged_in_use(self) -> list[str]:
         """The names of the databases and servers that the service seems to use, but that show no writes.
 
-        They are the part of `unchanged` that the service calls, or for which the test supplied its own
-        function to read the data.
+        These are the names in `unchanged` for which there is a sign of use. One sign is that the service
+        calls the database or server. The other is that the test supplied its own function to read the data
+        there.
         """
         sources = self._base.readings.sources
         # A library that declares its service also observes each database that it finds.

@@ -1,8 +1,11 @@
 """Checks that counts and sums in the service's output grow in proportion to its input.
 
-Some faults send the service extra copies of the test's input records. Two small trial rounds of copies come
-first, and show how much one copy adds to each count or sum. A count or sum that does not rise equally in both
-rounds, such as the size of a table with one row per batch, is ignored.
+Some faults send the service extra input records, which are copies of the test's input records. Before such a
+fault, exploration sends a few of these records in each of two trial rounds. The rounds show how much one
+record adds to each count or sum. For example, if each record adds 2 rows, 100 more records must add 200 rows.
+
+A count or sum is ignored if it rose by different amounts in the two rounds. An example is the size of a table
+that gets one row per batch.
 """
 
 from __future__ import annotations
@@ -23,9 +26,12 @@ from barnabas.testing.outcome.tables import MARK_MIN
 class Measure(NamedTuple):
     """Identifies one count or sum in the service's output.
 
-    With only `subject`, it is the number of records in that topic. With `table`, it is the number of rows in
-    that table of the database `subject`. With `column` too, it is the sum of that column. With `value` too,
-    it is the number of rows that have this value in the column.
+    The fields that are set decide what is measured:
+
+    - `Measure("invoices")` is the number of records in the topic `invoices`.
+    - `Measure("shop", "orders")` is the number of rows in the table `orders` of the database `shop`.
+    - `Measure("shop", "orders", "total")` is the sum of that table's column `total`.
+    - `Measure("shop", "orders", "paid", "true")` is the number of rows whose column `paid` is true.
     """
 
     subject: str
@@ -35,9 +41,10 @@ class Measure(NamedTuple):
 
 
 class Disproportion(NamedTuple):
-    """A count or sum in the output that is wrong for the number of extra input records that exploration sent.
+    """A count or sum in the output that did not grow in proportion to the input records that a fault added.
 
-    `each` is the amount that one input record should add to it.
+    `each` is how much one input record should add. For example, if `each` is 2 and the fault added 100
+    records, a table should have grown by 200 rows.
     """
 
     measure: Measure

@@ -1,8 +1,11 @@
 """Decides which clients belong to the service and which to the test, and which topics are input or output.
 
-The user's options come first, then what the testing library knows, and then inference. The broker cannot see
-which producer belongs to which consumer, so inference uses the order of events. It never interprets a name,
-except that Kafka Streams begins its internal topics with its application id.
+There are three sources, in order of precedence: the user's options, what the testing library knows, and
+inference. The broker cannot see whether a producer and a consumer are in the same application, so inference
+uses the order of events.
+
+A role is not guessed from a name such as `orders-out`. But system topics such as `__consumer_offsets` are
+recognised by name. So are the internal topics of Kafka Streams, whose names begin with the application id.
 """
 
 from __future__ import annotations
@@ -195,10 +198,11 @@ def _is_of_streams(topic: str, application_id: str) -> bool:
 
 
 class _Flow:
-    """Infers which consumer groups belong to the application that writes each topic.
+    """Infers, for each topic, the consumer groups whose input causes the records in that topic.
 
-    The broker cannot see which producer belongs to which consumer. So a topic is attributed to the groups
-    that were reading other topics when it got its first record.
+    The broker cannot see whether a producer and a consumer are in the same application. So timing is used. If
+    the group `billing` was reading `orders` when `invoices` got its first record, the application of
+    `billing` is presumed to write `invoices`.
 
     Attributes:
         causes: maps each topic to the groups whose input is presumed to cause its records.
@@ -246,10 +250,11 @@ class _Flow:
         return groups
 
     def _pending(self, group: str, first: Event, progress: Progress) -> tuple[set[int], set[tuple[str, str]]]:
-        """Return the consumers and records of the topics in which a group still has uncommitted input.
+        """Describe the input topics from which a group has received records that it has not yet committed.
 
-        The consumers are the connection ids of the group's members that were assigned those topics. The
-        records are the (key, value hash) of everything written to those topics before the event `first`.
+        Return two sets. The first has the connection ids of the group's members that were assigned those
+        topics. The second has the (key, value hash) of every record that was written to those topics before
+        the event `first`.
         """
         topics = {topic for reader, topic, _ in progress.open if reader == group}
         members, records = set[int](), set[tuple[str, str]]()
@@ -266,12 +271,16 @@ class _Flow:
     def _is_retry_topic(self, group: str, first: Event, progress: Progress) -> bool:
         """Whether a topic is a group's retry topic, where the service puts failed input to read it again.
 
-        `first` is the topic's first batch. When it was written, the group must already have been assigned the
-        topic, and must have had uncommitted input. One of two signs must also hold:
+        `first` is the topic's first batch. Both of these must have been true when that batch was written:
 
-        - The batch contains one of the group's input records.
-        - The same member reads the topic and the input, and the batch's producer also writes other output of
-          the service.
+        - The group had been assigned the topic.
+        - The group had received input records that it had not committed.
+
+        In addition, at least one of these must be true:
+
+        - The batch has a record with the same key and value as one of the group's input records.
+        - One group member reads both this topic and the input topic, and the producer of the batch also
+          writes other output of the service.
         """
         lookups = self._lookups(group, first.topic)
         members, records = self._pending(group, first, progress)
@@ -306,9 +315,9 @@ class _Flow:
     def _is_next_input(self, first: Event) -> bool:
         """Whether a topic is another input that the test writes, and not an output of the service.
 
-        `first` is the topic's first batch. This is called if the service had no uncommitted input when that
-        batch was written. No input record then seems to have caused the batch, so the test may have written
-        it.
+        `first` is the topic's first batch. The question arises if the service had committed all its input
+        when that batch was written. The service then had no apparent reason to write the batch, so the test
+        may have written it.
         """
         readers = self._history.groups_by_topic.get(first.topic, set())
         readers = {group for group in readers if self._known.groups.get(group) != TEST}
@@ -324,9 +333,10 @@ class _Flow:
         """Remove from `causes` the consumer groups that seem to belong to the test and only check the output.
 
         `causes` maps each topic to the groups whose input may have caused its records. At first, these are
-        all groups that were reading when the topic got its first record. Only the groups that are known to be
-        the service's are kept. If no group is known to be, the groups that commit offsets or read an input
-        topic are kept. A topic's entry is left unchanged if it would otherwise become empty.
+        all groups that were reading when the topic got its first record.
+
+        If any group is known to be the service's, only such groups are kept. Otherwise a group is kept if it
+        commits offsets or reads an input topic. If a topic would lose all its groups, it keeps them all.
         """
         active = {group for group, role in self._known.groups.items() if role == SERVICE}
         if not active:
@@ -354,13 +364,15 @@ def _commits_while_running(history: History, topic: str) -> bool:
 def _is_written_by_caller(history: History, topic: str) -> bool:
     """Guess whether the service is a topic's producer, from the timing of its database or HTTP calls.
 
-    Consider a service that polls a database and publishes the rows. It makes a call shortly before each write
-    to the topic. After the topic's last record is delivered, it makes only background calls, such as health
-    checks.
+    Consider a service that polls a database and publishes the rows. Its calls have two traits, and both are
+    required:
 
-    A service that consumes the topic and writes to a database can show the same timing. So if table snapshots
-    were taken, there is one more condition. Rows must have been added to the tables before the first call
-    that followed a delivery.
+    - A call comes shortly before each write to the topic.
+    - After the topic's last record is delivered, there are only background calls, such as health checks.
+
+    A service that consumes the topic and writes to a database can have both traits too. Table snapshots, if
+    there are any, tell the two apart. The service counts as the producer only if the tables gained rows
+    early: before the service first made a call after a delivery of records.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:
@@ -394,9 +406,10 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
 def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozenset[str]]) -> dict[str, str]:
     """Return the consumer groups that were assumed to belong to the test, but may really be a service.
 
-    Each is mapped to the topic that it reads. If database or HTTP calls were recorded, a group is in doubt
-    when such a call follows the last delivery from its topic. If none were recorded, it is in doubt when it
-    commits offsets.
+    The result maps each such group to the topic that it reads.
+
+    If the run recorded database or HTTP calls, a group is returned if a call came after the last delivery
+    from its topic. If the run recorded no calls, a group is returned if it commits offsets.
     """
     guessed: dict[str, str] = {}
     work = [call for call in history.of("called") if call.sequence]

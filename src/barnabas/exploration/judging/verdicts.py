@@ -62,14 +62,16 @@ class Clearance(NamedTuple):
     """The result of a run that showed no bug: it is safe, its output differs, or it could not be judged.
 
     Attributes:
-        has_stopped: the run could not be judged because the application stopped and nothing restarted it, or
-            because its group was still waiting for a lost member's session timeout.
+        has_stopped: True if the run could not be judged for one of two reasons. Either the application
+            stopped and nothing restarted it, or its consumer group was still waiting for the session of a
+            lost member to time out.
         is_chance: the result depended on chance, so another run of the same fault may expose a bug.
         differences: how the output differs from that of a run without a fault, once the service is idle.
         is_partial: `differences` may be incomplete, because part of the run could not be judged.
-        is_harmless: the run is not judged only because its fault could not have exposed a bug.
-        uncompared: the tables and topics whose content could not be compared, in a run that is otherwise
-            safe.
+        is_harmless: True if the run could not be judged, but the fault missed the service or is known to have
+            done no harm.
+        uncompared: the tables and topics whose content could not be compared. It is set only for a run that
+            is safe in all other respects.
     """
 
     is_safe: bool
@@ -424,10 +426,12 @@ def counterparts(
 ) -> list[tuple[History, list[History]]]:
     """Find the fault-free histories to compare a run with. A history is one broker's or cluster's events.
 
-    Return a pair for each history in `runs` that the fault hit: that history, and its matches in `baselines`.
-    There can be several matches, because a test command can start many brokers, and it is not always clear
-    which belong to the same test. The list of matches is empty if the history is truncated, or if any match
-    is.
+    Return a pair for each history in `runs` that the fault hit. The pair is that history, and a list of the
+    histories in `baselines` that may come from the same test. The list can have several entries. A test
+    command can start many brokers, and it is not always clear which broker served which test.
+
+    The list is left empty if any history of the pair was truncated, whether it is from `runs` or from
+    `baselines`.
     """
     pairs = []
     for run in runs:

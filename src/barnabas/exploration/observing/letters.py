@@ -1,4 +1,7 @@
-"""Finds a record's key or value in a dead letter or in a row of an error table, however it is wrapped."""
+"""Finds an input record's key or value in a dead letter or in a row of an error table.
+
+The value may be embedded in a longer text, encoded as hex or Base64, or split into separate fields.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,11 @@ class Letter:
     def may_refer_to(self, record: Original) -> bool:
         """Whether this dead letter may be about an input record.
 
-        It may if it contains a word from the record's key or value, or names the record's topic and offset.
-        The result is always True for a record with a binary value.
+        The result is True in three cases:
+
+        - The dead letter contains part of the record's key or value. A part is a whole run of letters, digits
+          and underscores, such as `order` or `7` in `order-7`.
+        - The dead letter names the record's topic and offset.
+        - The record's value is binary.
         """
         return record.is_binary or record.position <= self._words or not record.words.isdisjoint(self._words)

@@ -16,17 +16,20 @@ from typing import Any, Final
 from barnabas.testing.seed import Record
 
 PROBES: Final = 3
-"""How many copies of a record are sent in each of two trial rounds before the fault.
+"""How many input records are sent in each of the two trial rounds that precede a fault with extra input.
 
-The rounds show where the copies' ids appear in the output, and how much output one copy adds.
+Each of these records is a copy of one of the test's input records, with a new, unique id. The rounds show
+which output topics and tables the ids appear in, and how much output one input record causes.
 """
 
 OWN_IDS: Final = re.compile(r"(?i)_?id|uuid|(event|message|ce)[_-]?id")
 ALL_IDS: Final = re.compile(r"(?i:(.*[_-])?(uu)?id|idempotency.?key)|.*(Id|ID)")
 """Matches the name of any id field in a record, including foreign keys such as `customer_id`.
 
-Exploration copies input records, and gives each copy new ids. A foreign key may have to refer to an existing
-row, so these fields are changed only if changing the record's own ids (`OWN_IDS`) was not enough.
+Exploration makes extra input by copying the test's input records, and gives each copy new ids. At first it
+changes only a record's own ids (`OWN_IDS`), because a foreign key may have to refer to an existing row. If
+the new ids do not all appear in the service's output, it tries changing every field that this pattern
+matches.
 """
 
 _UUID: Final = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -40,9 +43,13 @@ def _marked_text(text: str, mark: int) -> str:
 
 
 def _marked_bytes(data: bytes | None, mark: int) -> bytes | None:
-    """Put the unique number `mark` into a record's key, value or header, if it is a word such as `order-7`.
+    """Return a record's key, value or header value with the unique number `mark` in it, if it is a plain id.
 
-    Other data is returned unchanged, because the consumer may need it in a particular format.
+    A plain id has only ASCII letters, digits and the characters `_.:@-`. For example, with the mark
+    123456789, `order-7` becomes `order-123456789`.
+
+    Anything else, such as JSON or binary data, is returned unchanged, because the consumer may need it in a
+    particular format.
     """
     if data and re.fullmatch(rb"[\w.:@-]+", data):
         return _marked_text(data.decode(), mark).encode()
@@ -63,9 +70,14 @@ def _marked_json(name: str, value: Any, key: str | None, ids: re.Pattern[str], m
 
 
 def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
-    """Return a copy of a record that can be recognised by the unique number `mark`.
+    """Return a copy of the record `model` that contains the unique number `mark`, so that it can be traced.
 
-    The number goes into the key, the fields that equal the key, and the fields whose names match `ids`.
+    The number goes into these places:
+
+    - The record's key, if that is a plain id such as `order-7`.
+    - Each field of a JSON value that holds the same id as the record's key.
+    - Each JSON field and each header whose name matches `ids`.
+    - The value, if that is a plain id, and the record has no key or a key equal to the value.
     """
     key, value = model.key.decode(errors="replace") if model.key else None, model.value
     try:
@@ -83,5 +95,8 @@ def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
 
 
 def marks_in(texts: Iterable[str]) -> Counter[int]:
-    """For each mark, the nine-digit id of a copied record, count the texts that contain it."""
+    """Map each mark that occurs in `texts` to the number of texts that contain it.
+
+    A mark is the unique nine-digit number that exploration puts into an input record when it copies one.
+    """
     return Counter(mark for text in texts for mark in set(map(int, _MARK.findall(text))))

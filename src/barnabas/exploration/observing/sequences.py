@@ -30,8 +30,8 @@ class Sequences:
     def keys(self) -> list[tuple[str, str, str, str]]:
         """The columns that may be filled from a sequence: integer primary keys, and references to them.
 
-        Each is (table, column, key table, key column). The last two name the primary key. For the primary key
-        itself, they equal the first two.
+        Each item is (table, column, table of the primary key, column of the primary key). A primary key gives
+        ("orders", "id", "orders", "id"). A reference to it gives ("items", "order_id", "orders", "id").
         """
         return [
             (pattern_of(row["table"]), row["column"], pattern_of(row["key_table"]), row["key"])

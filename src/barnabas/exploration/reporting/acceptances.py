@@ -26,9 +26,9 @@ _REPEATS: Final = (How.REPEATED, How.REPLAYED)
 _VALID_INPUT: Final = ("aborted", "gaps", "partitions")
 """The kinds of fault that give the service valid input: aborted transactions, offset gaps, extra partitions.
 
-These faults make no request fail. A user who accepts a difference after a failure, such as repeated output,
-has therefore not accepted it for these faults. An `accept` entry applies to them only if it has a `kind`
-qualifier or the label `differs`.
+An `accept` entry such as `repeated,topic=invoices` means that the user tolerates duplicates after a failure.
+These faults make no request fail, so that entry does not apply to them. An entry with qualifiers allows a
+difference under these faults only if it has a `kind` qualifier, such as `kind=gaps`, or the label `differs`.
 """
 
 _QUALIFIERS: Final = {
@@ -85,9 +85,10 @@ def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
 
 
 def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
-    """Whether a difference may only mean that the fault's extra input records used something up.
+    """Whether a difference may be correct behaviour of a service that has reached a limit of its own.
 
-    For example, a backlog of copied orders can empty the stock, so that later orders are declined.
+    A fault that adds a backlog of input records can push the service to such a limit. For example, the extra
+    orders can sell out a shop's stock, so that the service rightly declines later orders.
     """
     return issubclass(fault.spec, Backlog) and difference.how not in _REPEATS
 
@@ -95,8 +96,10 @@ def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
 def difference_name(fault: Fault, difference: Difference) -> Name:
     """Return the `accept` entry that allows a difference in output, such as `repeated,topic=invoices`.
 
-    The entry also names the kind of fault if the difference may be due to input that the fault added, or if
-    the service repeated finished work. It then allows the difference only under that kind of fault.
+    In two cases the entry also has a `kind` qualifier, which limits it to the kind of `fault`:
+
+    - The fault added or changed input, which may have caused the difference.
+    - The service repeated output for input that it had already finished before the fault.
     """
     has_other_input = fault.spec.changes_input or may_be_a_limit(fault, difference)
     return Name.of(
@@ -161,21 +164,23 @@ def is_wider(text: str, covered: Name) -> bool:
 
 
 def gap_name(fault: Fault) -> Name:
-    """Return the `accept` entry that lets one kind of fault stay unchecked at one topic, group or server.
+    """Return the `accept` entry that lets an exploration pass although it could not check one kind of fault.
 
-    The entry is needed if no run of that kind could be judged there. An example is
-    `unjudged,kind=crash,target=billing`. For the kind `requests`, which is the faults that clients retry, the
-    entry has no `target`.
+    For example, suppose that every run that crashed the service of the group `billing` was inconclusive. The
+    entry for that is `unjudged,kind=crash,target=billing`. The `target` is the topic, group or server that
+    the fault applies to.
+
+    Faults that clients retry have the kind `requests`. Their entry has no `target`.
     """
     target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
     return Name.of(UNJUDGED, kind=fault.kind, target=target)
 
 
 def run_name(fault: Fault) -> Name:
-    """Return the `accept` entry that allows one fault to stay unchecked, when its run could not be judged.
+    """Return the `accept` entry that lets an exploration pass although the run with `fault` was inconclusive.
 
-    An example is `unjudged,kind=requests,fault=drop_response:Produce`. It omits which request the fault hit,
-    because that varies between runs.
+    An example is `unjudged,kind=requests,fault=drop_response:Produce`. The entry does not say which Produce
+    request the fault hit, because that varies between runs.
     """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return Name(UNJUDGED, (*gap_name(fault).qualifiers, ("fault", ":".join([fault.method, *api]))))
@@ -184,8 +189,9 @@ def run_name(fault: Fault) -> Name:
 def covers_gap(text: str, gap: Name) -> bool:
     """Whether the `accept` entry `text` allows `gap`, which is something that exploration could not check.
 
-    This normally takes an entry with the label `unjudged`. For a table or topic whose content cannot be
-    compared between runs, the label `differs` works too.
+    The entry must normally have the label `unjudged`, as in `unjudged,kind=crash`. If the gap is a table or
+    topic whose content cannot be compared between runs, the label may also be `differs`, as in
+    `differs,table=polls`.
     """
     acceptance, own = parse_acceptance(text), dict(gap.qualifiers)
     labels = (UNJUDGED,) if "kind" in own else (UNJUDGED, _ANY_DIFFERENCE)

@@ -96,14 +96,18 @@ class Outcome:
 class Findings:
     """The result of a search for faults that break a test. A *finding* is a bug with evidence from a run.
 
-    A run with a fault is compared with a run without one. It shows a finding, or it is *safe* (the checked
-    guarantees held), or its output *differs* without proving a bug, or it cannot be judged.
+    Each run with a fault is compared with a run without one. There are four possible results:
+
+    - The run shows a finding.
+    - The run is *safe*: the checked guarantees held.
+    - The run's output *differs*, but that proves no bug.
+    - The run cannot be judged.
 
     Attributes:
         tried: how many faults were triggered.
-        broken: the faults with a confirmed finding, each with its first run.
-        unconfirmed: the faults whose finding did not recur in a second run. It also has the faults that were
-            never triggered, if the test failed anyway.
+        broken: maps each fault with a confirmed finding to the outcome of its first run.
+        unconfirmed: the faults whose finding did not recur in a second run. A fault is also listed if it was
+            never triggered but the test failed.
         left: how many faults were not tried, because the budget of runs was too small.
         is_repeatable: False if the search stopped because the test failed without a fault.
         known: the faults whose findings the user's `accept` list allows. They are not in `broken`.
@@ -123,13 +127,13 @@ class Findings:
         partial: the faults in `differing` for which part of the run could not be judged, each with the
             reason.
         harmless: the faults in `unjudged` that missed the service, or are known to have done no harm.
-        partly_safe: the faults in `safe` for which some output could not be compared, each with the names of
-            that output.
+        partly_safe: maps a fault in `safe` to the tables and topics that could not be compared in its run, if
+            there are any.
         exits: for each fault after which the service exited by itself, a description of each exit.
         stop_reason: why the search stopped, if `is_repeatable` is False.
-        baselines: the recorded events of the runs without a fault. If the search also ran the test with the
-            service's input withheld, they include the table snapshots of that run.
-        covered: pairs of an `accept` entry and the name of a finding that it allowed.
+        baselines: the recorded events of the runs without a fault. The search may also have run the test
+            without delivering any input to the service. The table snapshots of that run are then included.
+        covered: (entry, name) pairs that say which `accept` entry allowed which finding.
     """
 
     tried: int = 0
@@ -231,10 +235,10 @@ def parts_of(verdict: Verdict) -> list[Verdict]:
 
 
 def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
-    """Split a bug into the violations that were merged into it, keyed by the `accept` entry that allows each.
+    """Split a bug into its separate violations, each keyed by the `accept` entry that would allow it.
 
-    One bug can affect several tables or topics. Each gets its own entry, so that a user who accepts the bug
-    for one table does not accept it for another.
+    One reported bug can combine several violations, such as lost rows in two tables. Each table or topic gets
+    its own entry. So a user who accepts the bug for one table does not accept it for the other.
     """
     # While all its output is refused, even an outbox has none.
     is_refused = fault.is_lasting and not any(run.of("lifted") for run in verdict.histories)
@@ -281,9 +285,10 @@ def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str
 
 
 def _covering_all(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the `accept` entries that allow a bug as a whole, and not just in one table or topic.
+    """Return the `accept` entries that allow a bug regardless of which tables or topics it affects.
 
-    These are bare bug labels such as `lost`, and entries that name the fault that exposed the bug.
+    There are two sorts. One is a bug label without qualifiers, such as `lost`. The other names the fault that
+    exposed the bug, such as `drop_response:Produce`.
     """
     causes = accepted_as(verdict)
     faults = [fault]

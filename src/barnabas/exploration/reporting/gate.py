@@ -29,13 +29,14 @@ class Item:
     """One entry of the summary: a difference in output, or a *gap* (something that could not be checked).
 
     Attributes:
-        faults: the faults whose runs had this difference, or could not be judged.
-        roles: values to suggest for the role option, such as `test=GROUP` or `output=TOPIC`, if the result
-            depends on a role that Barnabas had to guess.
-        may_be_a_limit: the difference may only mean that the fault's extra input records used something up,
-            as when copied orders empty the stock.
-        is_acceptable: whether an `accept` entry can allow this item. A gap cannot be allowed if no run at all
-            could be judged.
+        faults: for a difference, the faults that caused it. For a gap, the faults whose runs could not be
+            judged.
+        roles: values to suggest for the role option, such as `test=GROUP` or `output=TOPIC`. They are set if
+            the result depends on Barnabas's guess of whether a client is the test's or the service's.
+        may_be_a_limit: True if the difference may be correct behaviour under the extra input that the fault
+            added. For example, extra orders can sell out a shop's stock, so that later orders are declined.
+        is_acceptable: False if no `accept` entry can allow this item. That is so for a gap if the exploration
+            could not judge a single run.
     """
 
     name: Name
@@ -59,18 +60,20 @@ class Item:
 class Gate:
     """Decides whether an exploration passes, by matching its results against the user's `accept` list.
 
-    There are three kinds of result: bugs, differences in output, and *gaps*. A gap is something that could
-    not be checked, in one of three ways:
+    There are three kinds of result: bugs, differences in output, and *gaps*. A gap is something that
+    exploration could not check. A run is inconclusive if it can neither show a bug nor rule one out. Gaps
+    arise in three ways:
 
-    - No run of one kind of fault could be judged at some topic, group or server.
-    - Some runs of that kind could be judged there, but the run of one fault could not. This is not a gap if
-      that fault did no harm and the other runs checked the same guarantees.
-    - No run can check it, such as a table whose rows differ in every run.
+    - A kind of fault has no conclusive run for one of its targets, which is a topic, group or server. For
+      example, every run that crashed the service of the group `billing` was inconclusive.
+    - One fault's run was inconclusive, although other faults of the same kind and target had conclusive runs.
+      This is not a gap if the fault did no harm and those other runs checked the same guarantees.
+    - Something cannot be checked by any run. An example is a table whose rows differ in every run.
 
     Attributes:
         gaps: the things that could not be checked.
         used: the `accept` entries that allow a difference or a gap.
-        covered: pairs of an `accept` entry and the name of a difference or gap that it allows.
+        covered: (entry, name) pairs that say which `accept` entry allows which difference or gap.
     """
 
     def __init__(self, findings: Findings, plan: Plan, accepted: Sequence[str]) -> None:
@@ -82,9 +85,11 @@ class Gate:
 
     @property
     def _has_judged_run(self) -> bool:
-        """Whether any run with an injected fault gave a definite result.
+        """Whether at least one run with an injected fault was conclusive.
 
-        Bugs that show without a fault, and faults that were skipped, do not count.
+        A run is conclusive if it showed a bug, was safe, or was fully compared and had different output. A
+        bug that was found without injecting a fault does not count. Nor does a fault that was skipped because
+        its bug was already known.
         """
         findings = self._findings
         return any(fault.is_injected and fault not in findings.repeats for fault in findings.judged)

@@ -79,7 +79,10 @@ _REMEDIES: Final = {
     "check in your code that each commit follows its write, and accept this gap",
     "this filter": "Correct the filter",
 }
-"""Maps a phrase in the reason why something could not be checked to advice on how to make it checkable."""
+"""The advice to print when exploration could not check something, so that the user can make it checkable.
+
+Each key is a phrase to look for in the reason that the report gives, such as "session timeout".
+"""
 
 
 def gap_subject(name: Name) -> str:
@@ -95,8 +98,9 @@ def gap_subject(name: Name) -> str:
 def with_remedy(reason: str, name: Name | None = None) -> tuple[str, str]:
     """Return a pair: why something could not be checked, and advice on how to make it checkable.
 
-    The advice comes from `_REMEDIES`, if that has an entry for `reason`. Otherwise the first sentence of
-    `reason` is the explanation and the rest is the advice, with generic advice if there is no rest.
+    If `reason` contains a key of `_REMEDIES`, return `reason` and the advice for that key. Otherwise split
+    `reason` after its first sentence, and use the later sentences as the advice. If `reason` has only one
+    sentence, the advice is to replay the fault.
     """
     for part, remedy in _REMEDIES.items():
         if part in reason:
@@ -128,7 +132,8 @@ def meaning(name: Name) -> str:
 def block(offered: Iterable[str], file: Path | None, present: Sequence[str]) -> str:
     """Return a TOML `accept` list for the user to paste, with the existing entries and the suggested ones.
 
-    A suggested entry is commented out if it allows data loss or the repetition of finished work.
+    A suggested entry is commented out if it would allow data loss. So is one that would allow the service to
+    repeat output for input that it had already finished.
     """
     if not (new := [text for text in dict.fromkeys(offered) if text not in present]):
         return ""

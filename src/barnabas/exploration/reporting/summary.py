@@ -50,7 +50,11 @@ def _some(faults: Sequence[Fault]) -> str:
 
 
 def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
-    """Return summary lines that name the APIs and the kinds of fault that were not explored in any test."""
+    """Return the summary lines that say what exploration left out.
+
+    One line lists `unplanned`, the Kafka APIs that clients used but that get no faults. Another lists the
+    kinds of fault that `scope` excludes, and that were therefore tried in no test.
+    """
     lines = []
     if unplanned:
         lines.append(f"not explored: requests that get no faults: {', '.join(unplanned)}")

@@ -118,10 +118,12 @@ def _is_shown(roles: Roles, event: Event) -> bool:
 
 
 def _marks(history: History, record: Record | None, label: str) -> dict[int, str]:
-    """Return the labels that highlight events in a timeline, such as "sent again", by event number.
+    """Map event numbers to the labels that highlight those events in a timeline.
 
-    Redeliveries and duplicate output are labelled. So are the deliveries, output and commit of the input
-    record `record`, with `label` and its key, as in "lost: key 7".
+    A redelivery is labelled "sent again", and duplicate output is labelled "repeated".
+
+    If the input record `record` is given, its deliveries, its output and its offset commit are labelled too.
+    Their label combines the argument `label` with the record's key, as in "lost: key 7".
     """
     marks = {one.number: "sent again" for one in history.redeliveries}
     stored = set[tuple[str, tuple[str, str]]]()

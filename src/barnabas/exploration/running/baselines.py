@@ -16,10 +16,10 @@ from barnabas.exploration.running.expectation import Expectation, why_unread, wi
 _TRIES: Final = 3
 _GLANCE_S: Final = 3
 _SEARCH_S: Final = 20
-"""The most time that table snapshots may add to a test that seems to empty its tables before it ends.
+"""How many seconds, in total, table snapshots may delay a test that seems to empty its tables.
 
-The snapshots are taken during the test, to see the service's rows before the test deletes them. Other tests
-get the shorter limit `_GLANCE_S`.
+Such a test deletes the service's rows before it ends. So the snapshots must be taken while the test runs,
+which slows it down. All other tests get the shorter limit `_GLANCE_S`.
 """
 
 

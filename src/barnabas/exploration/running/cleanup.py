@@ -106,10 +106,11 @@ class EarlyReadings:
             )
 
     def end(self, *, has_more_input: bool) -> None:
-        """Stop the snapshots when the test's body has ended, and compensate for the test's cleanup.
+        """Stop taking snapshots, because the test's body has ended, and remember the rows that it deleted.
 
-        The test may have emptied tables that the service wrote to. Every later snapshot of such a table
-        includes the deleted rows, which are taken from a snapshot made before the cleanup.
+        The test's cleanup may have emptied tables that the service wrote to. The rows of such a table are
+        taken from a snapshot made before the cleanup. They are added to every later snapshot, as if the test
+        had not deleted them.
 
         Args:
             has_more_input: the fault will produce more input records, so the tables may still change.

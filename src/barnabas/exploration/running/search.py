@@ -1,8 +1,12 @@
 """Runs a test with each planned fault, and confirms each new bug with a second run before reporting it.
 
-Three shortcuts save time. Faults in different Kafka APIs are injected in the same run, and are run separately
-only if that run shows a problem. Once a bug is confirmed, the other faults that are meant to expose it are
-skipped. And a run that goes idle is ended early if an earlier, complete run had the same result.
+Three shortcuts save time:
+
+- Faults in different Kafka APIs are injected in the same run. They get separate runs only if the shared run
+  shows a problem.
+- Once a bug is confirmed, the other faults that are meant to expose that bug are skipped.
+- When the clients go idle, the events so far are judged. If they show a result that an earlier run showed
+  when it ran to its end, the test is stopped early.
 """
 
 from __future__ import annotations
@@ -71,10 +75,10 @@ _CHANCES_MAX: Final = 3
 _STAYED_AWAY_MS: Final = 5_000
 
 _REQUEST_RUNS_MIN: Final = 5
-"""The minimum share of the run budget, in runs, for faults in Kafka requests, such as a dropped response.
+"""The lowest cap that `_within` puts on the number of runs with request faults, such as a dropped response.
 
-These faults are numerous, so `_within` caps their runs, but never below this number. It is enough to try each
-of these faults on the first request of each API.
+Request faults are numerous, so their runs are capped. This many runs are enough for the first request of
+every API to get every request fault that is planned for it. Faults in different APIs share a run.
 """
 
 
@@ -103,8 +107,9 @@ def assess_outcome(
 def for_replay(fault: Fault, outcome: Outcome) -> Fault:
     """Return the fault to print in the command that reproduces a bug.
 
-    If the test passed despite the bug, only a comparison with a run without the fault shows it. Faults that
-    clients retry are not compared by default, so such a fault is returned with `is_compared` set.
+    A bug may leave the test passing. The replay can then show the bug only by comparing its output with that
+    of a run without the fault. By default, a replay makes no such comparison for a fault that clients retry.
+    So in that case, the fault is returned with `is_compared` set.
     """
     return replace(fault, is_compared=True) if fault.spec.is_retried and outcome.failure is None else fault
 
@@ -114,11 +119,14 @@ def _count(histories: Sequence[History], topic: str) -> int:
 
 
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
-    """Return a key for each violation, so that the violations of two runs can be matched.
+    """Return a set with an identifier for each violation, to tell whether two runs showed the same bug.
 
-    The key is normally the bug's label. But timing decides whether a commit that comes too early is labelled
-    `early_commit`, `commit_ahead` or `lost`, so these three share one key. All other violations that count
-    only because the test failed share a second key.
+    The identifier is normally the bug's label, such as `resent`. There are two exceptions:
+
+    - The labels `early_commit`, `commit_ahead` and `lost` have the same identifier. A commit that comes too
+      early can get any of the three, depending on timing.
+    - Some other violations count as bugs only because the test failed. These all have one identifier,
+      whatever their labels.
     """
     return {
         OF_AN_EARLY_COMMIT
@@ -129,13 +137,15 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
 
 
 def _stopper(fault: Fault) -> str:
-    """Return a key that is equal for faults that show the application the same kind of error.
+    """Return a name for the error that a fault shows the application. Similar faults get the same name.
 
-    For a fault that clients retry, the key is the Kafka API. For a variant of another fault, it is that other
-    fault's name. Otherwise it is the fault's own name.
+    - For a fault that clients retry, it is the Kafka API, such as `Produce`.
+    - For a fault that is declared as a variant of another (`variant_of`), it is the other fault's name. For
+      example, `poison_progress` gives `add_poison`.
+    - For any other fault, it is the fault's own name.
 
-    The search remembers the keys after which the application stopped for good. A later run with the same key
-    then need not wait for the application to recover.
+    If the application stops for good after a fault, the search remembers this name. A later run whose fault
+    gives the same name then need not wait for the application to recover.
     """
     api = fault.arguments[:1] if fault.kind == REQUESTS else ()
     return (*api, *fault.spec.variant_of, fault.method)[0]
@@ -162,8 +172,10 @@ def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
     """Choose at most `budget` of the planned runs, keeping their order.
 
     Faults in Kafka requests, such as a dropped response, are numerous. They must not displace other kinds of
-    fault, such as a crash. So if other kinds are planned, the runs for those are subtracted from the budget
-    first. Request faults get at most a quarter of the rest, or `_REQUEST_RUNS_MIN` runs if that is more.
+    fault, such as a crash. So if other kinds are planned, the runs with request faults are capped.
+
+    The cap is a quarter of the budget that the other kinds leave, but at least `_REQUEST_RUNS_MIN`. For
+    example, with a budget of 50 and 18 runs of other kinds, the cap is (50 - 18) / 4 = 8.
     """
     of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
     others = len(runs) - len(of_requests)
@@ -195,16 +207,17 @@ class _Search:
     `examine` may run on several threads. Only `record` changes the results, in the order of the plan.
 
     Attributes:
-        starved: runs in which the service's input was withheld, to see what it writes anyway. The key is the
-            withheld topics, joined by `|`.
-        seen: the (cause, subject) of each violation, such as ("lost", "invoices"), that appeared in a run
-            that was not ended early.
+        starved: the outcomes of runs in which the broker delivered no input to the service. They show what
+            the service writes regardless of input. Each key is the names of the withheld topics, joined by
+            `|`.
+        seen: the (cause, subject) of each violation seen so far, such as ("lost", "invoices"). Runs that were
+            ended early do not count.
         confirmed: the (cause, subject) of each violation that a second run confirmed.
-        stays_stopped: the kinds of error, as `_stopper` names them, after which the application stopped for
-            good and the test failed.
-        unshared: the APIs whose faults no longer share a run with other faults, because a fault in that API
-            has changed a run's result.
-        has_passed_again: some rerun has passed, so the test can be repeated.
+        stays_stopped: the results of `_stopper` for the faults after which the application stopped for good
+            and the test failed.
+        unshared: the Kafka APIs whose faults must now get a run of their own. An API is added when one of its
+            faults changes the result of a run.
+        has_passed_again: True once any rerun has passed, which shows that the test can be repeated.
     """
 
     run_test: Callable[[Fault | None, IsCertain | None], Outcome]
@@ -251,8 +264,9 @@ class _Search:
     def _sample(self, fault: Fault) -> tuple[Outcome, Assessment]:
         """Run the test with a fault, and return the run's outcome and its assessment.
 
-        A run can miss a bug by chance, as when records without a key happen to land in one partition. Such a
-        run is repeated, up to `_CHANCES_MAX` runs in all.
+        A run can be inconclusive by chance. For example, records without a key may all happen to land in one
+        partition. If the assessment says so and found no bug, the test is run again, up to `_CHANCES_MAX`
+        runs in all.
         """
         for _ in range(_CHANCES_MAX):
             outcome = self.run(fault, may_end=True)

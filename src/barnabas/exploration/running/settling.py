@@ -234,11 +234,17 @@ class Settling:
 
 
 def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
-    """Search the possible dead letters (`letters`) of one topic or table for the input records (`originals`).
+    """Search one topic or table that may hold dead letters for the service's input records.
 
-    `place` is the event that names the topic or table. Return a copy of it with two fields set. `records`
-    lists the input records whose value or key appears in one of `letters`. `count` is the number of `letters`
-    that contain an input record or may refer to one.
+    Args:
+        place: an event that names the topic or table.
+        letters: the records or rows there that may be dead letters.
+        originals: the input records to look for.
+
+    Returns:
+        A copy of `place` with two fields set. `records` lists the input records whose value or key was found,
+        at most one for each item of `letters`. `count` is how many items of `letters` contain an input record
+        or may refer to one.
     """
     records, count = list[tuple[str, str]](), 0
     for letter in letters:

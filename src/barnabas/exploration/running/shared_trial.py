@@ -1,9 +1,14 @@
 """Lets `barnabas run` inject its fault into test brokers that its command starts itself (*guests*).
 
-`barnabas run` passes the path of a directory in an environment variable. Each `barnabas test-server` or
-Python test that the command starts reads the fault from that directory, and appends its request counts and
-reports there. It holds a shared lock until it is done, because a test server can outlive the process that
-started it. The two sides may be different versions of Barnabas, so the file formats must not change.
+`barnabas run` passes the path of a directory in an environment variable. A guest runs in a
+`barnabas test-server` or in a Python test. That process reads the fault from the directory, and appends its
+request counts and reports to files there.
+
+A test server can outlive the process that started it, so the end of the command does not mean that all
+results are written. Each guest's process therefore holds a shared file lock until it is done, and
+`barnabas run` waits for the lock.
+
+`barnabas run` and a guest may be different versions of Barnabas, so the file formats must not change.
 """
 
 from __future__ import annotations
@@ -40,16 +45,17 @@ _EXIT_WAIT_S: Final = 5
 class SharedTrial:
     """The directory through which `barnabas run` communicates with its command during one run.
 
-    The command may start test brokers of its own. They read the fault to inject from the directory, and write
-    their results there.
+    The command may start test brokers of its own. These brokers read the fault to inject from the directory,
+    and write their results there.
+
+    `finish` sets `is_used`. `collect` sets the other attributes.
 
     Attributes:
-        guests: after `collect`, how many brokers and clusters the command started.
-        lost: after `collect`, how many of the command's brokers and clusters never wrote their results.
-        reports: after `collect`, the diagnostic reports of the command's brokers, to show if it failed.
-        is_used: after `finish`, whether the broker that was passed to `finish` received any request.
-        has_old_guest: after `collect`, whether the command may have started a broker of Barnabas 0.7.0 or
-            earlier.
+        guests: how many brokers and clusters the command started.
+        lost: how many of the command's brokers and clusters never wrote their results.
+        reports: the diagnostic reports of the command's brokers, to show if the command failed.
+        is_used: True if the broker that was passed to `finish` received any request.
+        has_old_guest: True if the command may have started a broker of Barnabas 0.7.0 or earlier.
     """
 
     def __init__(self, directory: Path) -> None:

@@ -86,11 +86,13 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
 def _lasting_refusal(
     stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
 ) -> Callable[[], None] | None:
-    """Return the background step for a fault that keeps rejecting Produce requests.
+    """Return a function that ends a fault that keeps rejecting Produce requests, once the service gives up.
 
-    The step ends the fault once the service gives up. The service has given up once it has twice reacted to a
-    rejection by exiting or leaving its group. While the service only retries, the fault stays, because the
-    service may yet drop the record. Return None if the fault rejects only one request.
+    The function runs on a thread beside the test. The service counts as giving up the second time that it
+    exits or leaves its group after a rejection. As long as the service only retries, the rejections continue,
+    because the service may yet drop the record.
+
+    Return None if the fault rejects only one request.
     """
 
     def has_stopped_twice() -> bool:
@@ -106,11 +108,13 @@ def _lasting_refusal(
 
 
 def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Callable[[], None] | None:
-    """Return the background step of the `hold_calls` fault, which delays the service's database calls.
+    """Return the function that carries out the `hold_calls` fault, on a thread beside the test.
 
-    The step snapshots the service's tables during the delay, ends the delay, and snapshots them again before
-    further records are delivered. That shows which rows the delayed calls wrote. Return None if no tables or
-    requests are being recorded.
+    That fault delays the service's database calls. The function snapshots the service's tables during the
+    delay, and then ends the delay. It takes another snapshot before more records are delivered. The
+    difference between the snapshots shows which rows the delayed calls wrote.
+
+    Return None if the run records no tables or HTTP requests.
     """
     if not stage.observers.is_recording:
         return None

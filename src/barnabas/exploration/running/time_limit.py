@@ -1,7 +1,11 @@
-"""A time limit for a test that runs in this process, because a fault can leave it waiting forever.
+"""A time limit for a test that runs in this process, because a fault can leave the test waiting forever.
 
-A signal handler fails the test. Python runs no handler while C code blocks, and a test can swallow the
-failure, so a watchdog thread then ends the process. If C code holds the GIL, faulthandler ends it.
+Three mechanisms act one after another:
+
+- At the limit, a signal handler fails the test. This may not work: Python runs no handler while C code
+  blocks, and a test can catch the failure.
+- If the test goes on, a watchdog thread ends the process. This does not work while C code holds the GIL.
+- If the process is still running, faulthandler ends it.
 """
 
 from __future__ import annotations

@@ -52,10 +52,10 @@ _ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
 _READING_MS: Final = 500
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 3_000
-"""How long a service still counts as being in a loop after the loop last repeated.
+"""How long after its latest repeated fetch or exit a service still counts as being stuck in a loop.
 
-Two loops are detected: a consumer without a group that keeps fetching the same records, and a process that
-keeps exiting.
+There are two kinds of loop. In one, a consumer without a group keeps fetching the same records. In the other,
+the service's process keeps exiting.
 """
 
 
@@ -66,15 +66,16 @@ class Waiting:
 
     Args:
         lagging: name patterns of the groups that keep some lag even without a fault, such as a group that
-            never commits. They only have to receive their input.
-        lasting: a fault rule that would never end by itself. It is removed during the wait.
+            never commits. Such a group counts as done once it has received all its input.
+        lasting: the broker rule of a fault that would never end by itself. `wait` removes the rule
+            `_FAULT_MS` after the fault first hit.
         follows_lag: whether to wait for consumer lag to reach zero. Pass False if the service stops when the
             test's body ends. The wait then lasts only until its tables and HTTP requests stop changing.
         on_lag: called once, if a consumer still has lag when the fault has ended.
 
     Attributes:
-        ending: how the latest wait ended: a `settled` event, or `stalled` or `still working` events that name
-            the groups with lag.
+        ending: the events that say how the latest wait ended. After a successful wait, this is one `settled`
+            event. Otherwise there is a `stalled` or `still working` event for each group with lag.
     """
 
     def __init__(
@@ -173,9 +174,11 @@ class Waiting:
     def _lagging(self) -> list[str]:
         """Return the service's consumer groups that have lag, or still wait for their first assignment.
 
-        A group that does not commit has lag until it has been sent all of its input. Records that the service
-        itself produced are not input here, because it may read them only at startup, to restore its state.
         Consumers without a group are listed as `NO_GROUP`.
+
+        For a group that does not commit, lag means that some input has not yet been delivered to it. Records
+        that the service itself produced do not count as input here. The service may read such records only at
+        startup, to restore its state, and so may never fetch the latest ones.
         """
         if not self._follows_lag:
             return []
@@ -202,10 +205,11 @@ class Waiting:
         return lagging
 
     def _read(self) -> None:
-        """Snapshot the service's database tables, and count a change since the last snapshot as progress.
+        """Snapshot the service's database tables, and update the time of its latest progress.
 
-        The service's latest database or HTTP call also counts as progress in two cases: if there is no usable
-        earlier snapshot, or if a fault has added a backlog of input.
+        If the tables differ from the previous snapshot, that time is now. Otherwise the time of the service's
+        latest database or HTTP call may be used, if it is later. It is used if there is no usable previous
+        snapshot to compare with, or if a fault has added a backlog of input.
         """
         previous = self._stage.readings.final
         self._stage.observers.read("after")

@@ -135,11 +135,14 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
 
 
 def _first_after_all_commits(run: Ledger, account: Account) -> tuple[Event, Event] | None:
-    """Find a write that the service attempted after it had already committed all the input it had received.
+    """Find a write that the service attempted when all the input that it had received was already committed.
 
-    Such a write must belong to a record whose offset was committed too early. Return the first such send or
-    call, together with the latest of those commits. Return None if there is none, or if input was redelivered
-    before it, which could also explain the write.
+    A write is a Kafka send, a database call or an HTTP call. Such a write must belong to an input record
+    whose offset was committed too early.
+
+    Return the first such write, and the last commit of the input that was received before the write. Return
+    None if there is no such write. Also return None if input was redelivered before the write, because the
+    redelivery could have caused the write.
     """
     rows = [row for group in account.groups for row in run.rows.get(group, ()) if row.deliveries]
     rows.sort(key=lambda row: row.deliveries[0].number)

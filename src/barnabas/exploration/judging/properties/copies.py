@@ -1,9 +1,14 @@
-"""Checks for loss and duplicates when a fault loads the service with extra input after a test's body.
+"""Checks for loss and duplicates when a fault produces extra input records after a test's body has ended.
 
-Exploration makes that input by copying the test's input records. It puts a unique number, the *mark*, into
-the id fields of each copy, and later searches the service's output for the marks. A *probe* is one of a few
-copies that are sent before the fault, to learn which topics and tables the marks reach. A *trace* is an event
-that lists the input offsets of the copies whose marks were found in one topic or table.
+The extra records are *copies* of the test's input records. Exploration puts a unique number, the *mark*, into
+the id fields of each copy. Later it searches the service's output for the marks. A missing mark suggests a
+loss, and a mark that appears too often suggests a duplicate.
+
+A few copies, the *probes*, are sent before the fault. They show in which topics and tables a mark can be
+expected to appear.
+
+The search records one event, a *trace*, for each topic or table in which it finds marks. The trace lists the
+input offsets of the copies whose marks are there.
 """
 
 from __future__ import annotations
@@ -68,18 +73,28 @@ def _probe_counts(run: Ledger) -> dict[Event, list[int]]:
 def _showing(run: Ledger) -> dict[Event, int]:
     """Find the output topics and tables in which an input record's id can be expected to appear.
 
-    Before the fault, exploration sends a few input records with unique ids, called probes. Return each topic
-    or table that has the ids of all probes, with the highest number of times that one id appears there.
+    Before the fault, exploration sends a few input records with unique ids, called probes. A topic or table
+    qualifies if it contains the id of every probe.
+
+    The result maps the event that names the topic or table to the highest count of any probe's id there. For
+    example, if the ids of three probes appear 1, 2 and 1 times, the value is 2.
     """
     return {trace: max(counts) for trace, counts in _probe_counts(run).items() if counts and all(counts)}
 
 
 def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the input records among `copies` that the service seems to have skipped.
+    """Return the extra input records that the service seems to have skipped.
 
-    Each of `copies` has a unique id, and `trace` says which of those ids were found in one output topic or
-    table. A record counts as skipped if its id is in no output at all, although `trace` has a record that is
-    at least `_OVERTAKEN_MIN` offsets later.
+    A record counts as skipped if both of these hold:
+
+    - Its id is in no output topic or table at all.
+    - The topic or table of `trace` has the id of an input record that is at least `_OVERTAKEN_MIN` offsets
+      later.
+
+    Args:
+        trace: the event that names one output topic or table. It lists the offsets of the input records whose
+            ids were found there.
+        copies: the extra input records that the fault produced. Each has a unique id.
     """
     present = {offset for other in run.outcome.traces for offset in other.offsets}
     last = trace.offsets[-1] - _OVERTAKEN_MIN
@@ -87,13 +102,21 @@ def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
-    """Return the input records among `copies` whose output is missing from one output topic or table.
+    """Return the extra input records whose output is missing from one output topic or table.
 
-    Each of `copies` has a unique id, and `trace` says which of those ids were found in that topic or table.
+    Normally a record's output is missing if the record's id was not found in that topic or table.
 
-    If the service still had lag at the end of the run, output may merely be late. A record is then returned
-    only if three things hold. Its id is in no output at all. The id of a much later record was found. And its
-    offset was committed more than `_LATE_MS` before the run ended.
+    But if exploration stopped waiting while the service still had lag, the output may merely be late. A
+    record is then returned only if all of these hold:
+
+    - Its id is in no output topic or table at all.
+    - This topic or table has the id of an input record that is at least `_OVERTAKEN_MIN` offsets later.
+    - Its offset was committed more than `_LATE_MS` before exploration stopped waiting.
+
+    Args:
+        trace: the event that names the topic or table. It lists the offsets of the input records whose ids
+            were found there.
+        copies: the extra input records that the fault produced. Each has a unique id.
     """
     if end := run.service.unsettled:
         overtaken = _overtaken(run, trace, copies)
@@ -103,15 +126,19 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
-    """Return the input records among `copies` that have duplicate output in one output topic or table.
+    """Return the extra input records that have duplicate output in one output topic or table.
 
-    Each of `copies` has a unique id, and `trace` says how often each id was found in that topic or table. An
-    id that appears more than `rows_each` times has duplicate output.
+    A record has duplicate output if its id appears there more than `rows_each` times.
 
-    `rows_each` is learned from the probes, which are a few trial records sent before the fault. It is the
-    most times that one probe's id appears at the end of the run. But a redelivery may have duplicated the
-    probes' output too. So for a redelivered record, the limit is the most times that one probe's id appeared
-    before the fault.
+    A record that was redelivered has a different limit, because the redelivery may have duplicated the output
+    of the probes too, and so raised `rows_each`. Its limit is the highest count of any probe's id before the
+    fault.
+
+    Args:
+        trace: the event that names the topic or table. It says how often each id was found there.
+        rows_each: the highest count of any probe's id there at the end of the run. Probes are a few trial
+            input records that are sent before the fault.
+        copies: the extra input records that the fault produced. Each has a unique id.
     """
     counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:
@@ -137,11 +164,13 @@ def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
 
 
 def _without_some_probes(run: Ledger) -> Iterator[Difference]:
-    """Yield a "missing" difference for each output topic or table that lacks the output of a trial record.
+    """Yield a "missing" difference for each output topic or table that lacks the output of a probe.
 
-    Before the fault, exploration sends a few trial input records with unique ids, called probes. A topic or
-    table is reported if it has only some of those ids at the end of the run, or if it had them before the
-    fault and has lost them.
+    Probes are a few input records with unique ids, which exploration sends before the fault. A topic or table
+    is reported in two cases:
+
+    - At the end of the run, it has the ids of some probes but not of all.
+    - It had the ids of the probes before the fault, but no longer has them all at the end of the run.
     """
     counts = _probe_counts(run)
     partial = [trace for trace in counts if any(counts[trace]) and not run.roles.is_table(trace.topic)]

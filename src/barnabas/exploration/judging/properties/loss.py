@@ -38,7 +38,11 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def blind_spot(run: Ledger) -> str:
-    """Return why a lost write could not be seen in this run's records, rows and requests, or ""."""
+    """Return the reason why a lost write would go unnoticed in this run, or "" if it would be noticed.
+
+    For example, the service may call a database in which even the runs without a fault show no change. A
+    missing row would then make no visible difference.
+    """
     outcome, service = run.outcome, run.service
     if outcome.doubt:
         return outcome.doubt
@@ -296,9 +300,10 @@ def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | No
 
 
 def _is_sent_again(run: Ledger, account: Account) -> bool:
-    """Whether the service tried again to send all its missing output, and the broker refused it again.
+    """Whether the service retried every missing output record, and the broker refused those retries.
 
-    Only attempts after a redelivery of input count, and that redelivery must follow the last offset commit.
+    A send counts as a retry only if the events came in this order: the service's last offset commit, then a
+    redelivery of input, then the send.
     """
     commit = run.last_commit(account.groups)
     again = [sent for topic in run.roles.topics_of(account.groups) for sent in run.topic(topic).redeliveries]

@@ -175,11 +175,11 @@ def _redelivered(run: Ledger) -> Verdict | None:
 def _one_short(run: Ledger, group: str) -> Event | None:
     """Detect a group that commits the offset of its last processed record, instead of that offset plus one.
 
-    Return the group's last commit if so, and otherwise None.
+    Return the group's last commit if it makes this mistake, and otherwise None.
 
-    A service that merely stopped before its final commit could look the same. To rule that out, all output
-    must have been stored before the last commit. If the group has no output topics, it must instead have made
-    one commit per record.
+    The committed offset is also too low if the service merely stopped before its final commit. So more
+    evidence is required. If the group has output topics, all its output must have been stored before its last
+    commit. If it has none, it must have made one commit for each input record.
     """
     own = run.group(group)
     deliveries = [sent for name in {one.topic for one in own.commits} for sent in run.topic(name).deliveries]
@@ -222,7 +222,8 @@ def _last_offset(run: Ledger, base: Ledger, group: str) -> Verdict | None:
 def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     """Report a group that processed all its input and left, but committed no offset for one partition.
 
-    This is checked only if the input has more partitions than in the run without a fault.
+    The check applies only if some input record is in a partition that had no input in the run without a
+    fault. That can happen when a fault adds partitions to the input topic.
     """
     commit, accounts = run.last_commit([group]), [one for one in run.accounts if group in one.groups]
     if not (commit and run.group(group).has_left and base.is_finished([group])):

@@ -205,8 +205,9 @@ def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Ev
     A client does this when it exceeds max.poll.interval.ms. The sign is that the service still writes output
     or makes calls more than `_SOON_MS` after the member left.
 
-    This is checked only if the fault wrote extra input after the test's body. Of the joins, leaves and
-    process exits between the events `since` and `end`, only the first is considered.
+    The check applies only if the fault wrote extra input after the test's body. It looks at the group's joins
+    and leaves, and the service's process exits, between the events `since` and `end`. The first of these must
+    be the leave. The second, if there is one, must not be an exit, and work after it does not count.
     """
     moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
     moves = [move for move in moves if since.number < move.number < end.number]

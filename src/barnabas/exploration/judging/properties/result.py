@@ -126,8 +126,10 @@ class Unknown:
 class Violated:
     """The result of a check that found a guarantee, such as "nothing is lost", to be violated in a run.
 
-    `verdicts` lists the violations. Some violations are reported as bugs only if the test fails too. If none
-    of `verdicts` is reported, `otherwise` is used as the check's result.
+    Attributes:
+        verdicts: the violations. Some violations, such as duplicate output, may be reported as bugs only if
+            the test fails too.
+        otherwise: the check's result if none of the violations is reported as a bug.
     """
 
     verdicts: Sequence[Verdict]

@@ -124,10 +124,11 @@ def _unread_partition(run: Ledger, base: Ledger) -> Verdict | None:
 
 
 def failed_test(run: Ledger, base: Ledger) -> Verdict | None:
-    """Blame the service for a test that failed after a fault added unusual input, such as a tombstone.
+    """Report a test's failure as a bug of the service, if the fault added unusual input such as a tombstone.
 
-    Return None if the service handled the input, and a different consumer may have caused the failure. That
-    is possible if the service wrote extra output, or if another group reads the same topic.
+    Return None if the service processed its input correctly, and another consumer may have made the test
+    fail. Another consumer is suspected in two cases: the service wrote more records than without the fault,
+    or another group also reads the topic with the unusual input.
     """
     topic = run.disturbance.topic
     readers, entry = run.roles.readers.get(topic), run.topic(topic)
