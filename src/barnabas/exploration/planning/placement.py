@@ -393,8 +393,8 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "hold_output": Placement(
         _hold_output,
         "The broker waits 2 seconds before it stores the first record of an output topic. Another run "
-        "delays the last record. Unless the consumer commits promptly, that delay is 6 seconds, which "
-        "outlasts an automatic commit, and the first record gets it too.",
+        "delays the last record. If the consumer commits on a timer or when it closes, the delay is 6 "
+        "seconds, which outlasts an automatic commit. The first record is then tried with both delays.",
         tests=(NO_LOSS, COMMIT_ORDER),
         aims_at=_EARLY,
     ),
