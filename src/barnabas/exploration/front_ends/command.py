@@ -49,14 +49,16 @@ _CACHE_HINT = (
 class Runs:
     """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
+    The command may ignore that broker, and start its own with a testing library.
+
     Attributes:
         trial: the directory that this process shares with the test brokers that the command starts itself.
             They read the latest run's fault from it, and write their results to it. Each parallel run has its
             own copy of `Runs`, and so its own `trial`.
         is_hit: the fault affected a request.
         seen: how many requests of each API each broker received.
-        spare: a running broker that every run reuses. It is set if the command starts its own broker and
-            ignores the one from `barnabas run`. Starting a fresh broker for each run would then waste time.
+        spare: the broker of `barnabas run`, if the command has ignored it. Later runs get this same broker,
+            because starting a fresh one that nobody uses would waste time.
     """
 
     make: Callable[[], KafkaBase]
