@@ -27,13 +27,6 @@ SHORT = Pace(
     late_ms=LATE_MS,
 )
 
-NO_PERIODIC_TASKS = {
-    "log.dir.reserved.bytes": "0",
-    "log.initial.task.delay.ms": "3600000",
-    "replica.high.watermark.checkpoint.interval.ms": "3600000",
-}
-"""Periodic tasks start worker threads five seconds after startup, which E2 would blame on its fetch."""
-
 
 def make_broker(directory: Path, overrides: dict[str, str]) -> BarnabasBroker:
     log = str(directory / "requests.log")
@@ -55,7 +48,7 @@ def broker(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[BarnabasBroker]:
     directory = tmp_path_factory.mktemp(request.param)
-    with make_broker(directory, {"connections.parked.fetch": request.param, **NO_PERIODIC_TASKS}) as started:
+    with make_broker(directory, {"connections.parked.fetch": request.param}) as started:
         yield started
 
 

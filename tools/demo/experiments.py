@@ -29,7 +29,8 @@ OWN_READS_BYTES_MAX = 128 * 1024
 """Bytes that a Fetch may read besides the records: batch headers, the index after startup, and noise."""
 
 
-THREADS_STABLE_S = 1.5
+THREADS_STABLE_S = 6.0
+"""Longer than the five seconds after which a new broker's periodic tasks start their worker threads."""
 THREADS_TIMEOUT_S = 20.0
 
 
