@@ -59,16 +59,20 @@ def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_p
 
 
 @pytest.mark.extended
-def test_the_guides_options_keep_expired_records_although_their_topic_sets_a_retention(tmp_path):
+@pytest.mark.parametrize("policy", ["delete", "compact,delete"])
+def test_the_guides_options_keep_expired_records_although_their_topic_sets_a_retention(tmp_path, policy):
     prompt = {"log.initial.task.delay.ms": "100", "log.retention.check.interval.ms": "100"}
-    advised = prompt | dict(re.findall(r"--override ([\w.]+)=([-\d]+)", PAGE.read_text()))
-    with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as wire:
-        wire.make_topic("t", retention_ms="1")
-        assert wire.produce("t", BATCHES[0]).error_code == 0
+    advised = prompt | dict(re.findall(r"--override ([\w.]+)=([-\w]+)", PAGE.read_text()))
+    # Each batch fills a segment. The cleaner, which applies retention too, starts only for a sealed one.
+    batches = [build_batch([bytes(3000)], key=key) for key in (b"a", b"b")]
+    without_cleaner = {"log.cleaner.enable": "false"}
+    with BarnabasBroker(tmp_path, overrides=without_cleaner) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", retention_ms="1", cleanup_policy=policy, internal_segment_bytes="4000")
+        assert {wire.produce("t", batch).error_code for batch in batches} == {0}
     run(BACK_UP + RESTORE, broker.data_dir)
     with BarnabasBroker(tmp_path, overrides=advised) as broker, Wire(broker.port) as wire:
         time.sleep(2)
-        assert bytes(wire.fetch("t", 0).records)[16:] == BATCHES[0][16:]
+        assert bytes(wire.fetch("t", 0).records)[16:] == batches[0][16:]
     with BarnabasBroker(tmp_path, overrides=prompt) as broker, Wire(broker.port) as wire:
         wait_until(lambda: wire.fetch("t", 0).error_code, "retention without those options")
 
