@@ -111,6 +111,8 @@ def test_a_restore_resets_the_log_start_and_cleaner_offsets_and_reuses_no_offset
         assert read(data) is None
     code, output = run(RESTORE, data)
     assert code == 0, output
+    assert "may delete" not in output  # only the old directory has the records after the backup
+    assert ("only copy of newer records" in output) == (before != "no directory")
     assert "orders 0 20" not in (data / "cleaner-offset-checkpoint").read_text()
     assert read(data) == (VALUES[:25], 30)
 

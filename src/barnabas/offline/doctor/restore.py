@@ -138,7 +138,7 @@ def _replace_directory(  # noqa: PLR0917 - called once
     if disk.is_dir(path):
         stray = f"{root.path}/{stray_name(key, unique)}"
         disk.rename(path, stray)
-        done.record(path, f"renamed to {stray}, which you may delete")
+        done.record(path, f"renamed to {stray}, which may have the only copy of newer records")
     epochs = read_epochs(disk, copy.path)
     start = max(copy.log_start_offset, epochs[0].start_offset if epochs else 0)
     if found.cluster.log_config(key.topic, ()).remote_storage_enable:
