@@ -393,7 +393,7 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "hold_output": Placement(
         _hold_output,
         "The broker waits 2 seconds before it stores the first record of an output topic. Another run "
-        "delays the last record. If the consumer commits on a timer or when it closes, the delay is 6 "
+        "delays the last record. Unless the consumer commits soon after its first record, the delay is 6 "
         "seconds, which outlasts an automatic commit. The first record is then tried with both delays.",
         tests=(NO_LOSS, COMMIT_ORDER),
         aims_at=_EARLY,
