@@ -14,13 +14,14 @@ from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC
 from tests.damage.faults import batches_in_logs
-from tests.damage.operator import Operator, copy_again, follow
+from tests.damage.operator import Operator, copy_again, doctor, follow
 from tests.damage.replicas import (
     VALUES,
     compacted,
     corrupt,
     damaged,
     filled,
+    put,
     readable,
     remove_segment,
     scrub,
@@ -205,3 +206,45 @@ def test_r26_no_logged_command_empties_the_only_replica_with_a_record(tmp_path, 
         scrub(stage, 1), stage.run_until(lambda: not damaged(stage, 1))
         follow(stage, 2, command)
         wait_until_healed(stage, expected)
+
+
+def supersede(stage, *numbers):
+    """Replace the records of a `compacted` log at these offsets, and let the cleaner merge its segments."""
+    for number in numbers:
+        put(stage, b"k%02d" % number, b"newer %02d" % number)
+    for number in range(12):
+        put(stage, b"k--", b"fill %03d" % number)
+    stage.run_for(4000)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("has_second_fault", [False, True])
+def test_the_logged_command_clears_missing_first_segments_after_a_compaction(
+    has_second_fault, tmp_path, caplog, monkeypatch
+):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        operator = Operator(stage, tmp_path, caplog, monkeypatch)
+        the_first_segment_deleted_while_stopped(stage)
+        stage.run_until(stage.is_in_sync)
+        supersede(stage)
+        log = stage.replica(1).log
+        assert log.hole_end() > 0
+        assert log.segments.first.size, "compaction has not merged the empty segment"
+        expected = stage.values(1)
+        if has_second_fault:
+            corrupt(stage, 1, HIDDEN)
+        while operator.follow_next():
+            stage.run_for(2000), scrub(stage, *stage.brokers), stage.run_for(4000)
+        assert [damaged(stage, one) for one in (1, 2)] == [{}, {}], operator.messages
+        assert [stage.values(one) for one in (1, 2)] == [expected, expected]
+
+
+@pytest.mark.extended
+def test_first_offsets_that_compaction_removed_are_not_given_up_as_lost(tmp_path):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        supersede(stage, 0)
+        assert min(readable(stage, 30))[0] == 3
+        with stopped(stage, 1):
+            assert doctor(stage, tmp_path, "drop-batches")[0] == 0
+        stage.run_until(stage.is_in_sync)
+        assert not is_given_up(stage, 1, TOPIC, 0)

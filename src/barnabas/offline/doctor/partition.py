@@ -320,6 +320,9 @@ class _Examination:
         with closing(self._disk.open_readonly(path)) as file:
             scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()
             for batch in scan:
+                if batch.position == 0:
+                    self._before_first_batch(path, base, batch.header.base_offset)
+                    known_findings = len(report.findings)  # startup opens a log that lacks its first offsets
                 self._collect_findings(scan)
                 self._batch(batch, base, path)
                 contiguous, due = contiguous and batch.header.base_offset == due, batch.header.next_offset
@@ -374,6 +377,13 @@ class _Examination:
             self._add_flaw(finding_of(gap, before.path, self._synced_to()))
         elif not self._target.compacted:
             self._add_flaw(replace(found, cause=f"{cause}, as after compaction"))
+
+    def _before_first_batch(self, path: str, base: int, first_offset: int) -> None:
+        """Report missing first segments, once compaction has merged their empty stand-in with later ones."""
+        if first_offset > base and (base, HOLE) in self._findings:
+            cause = f"offsets {base} to {first_offset - 1} are missing at its start"
+            gap = replace(missing(0, base, first_offset, "offset-gap"), cause=cause)
+            self._add_flaw(finding_of(gap, path, self._synced_to()))
 
     def _synced_to(self) -> int:
         if self._target.live:
