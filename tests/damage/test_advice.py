@@ -25,6 +25,7 @@ from tests.damage.replicas import (
     readable,
     remove_segment,
     scrub,
+    stored,
     wait_until_healed,
 )
 
@@ -217,6 +218,15 @@ def supersede(stage, *numbers):
     stage.run_for(4000)
 
 
+def compact_without_the_first_segment(stage):
+    the_first_segment_deleted_while_stopped(stage)
+    stage.run_until(stage.is_in_sync)
+    supersede(stage)
+    log = stage.replica(1).log
+    assert log.hole_end() > 0
+    assert log.segments.first.size, "compaction has not merged the empty segment"
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("has_second_fault", [False, True])
 def test_the_logged_command_clears_missing_first_segments_after_a_compaction(
@@ -224,12 +234,7 @@ def test_the_logged_command_clears_missing_first_segments_after_a_compaction(
 ):
     with compacted((1, 2), min_insync_replicas=1) as stage:
         operator = Operator(stage, tmp_path, caplog, monkeypatch)
-        the_first_segment_deleted_while_stopped(stage)
-        stage.run_until(stage.is_in_sync)
-        supersede(stage)
-        log = stage.replica(1).log
-        assert log.hole_end() > 0
-        assert log.segments.first.size, "compaction has not merged the empty segment"
+        compact_without_the_first_segment(stage)
         expected = stage.values(1)
         if has_second_fault:
             corrupt(stage, 1, HIDDEN)
@@ -248,3 +253,43 @@ def test_first_offsets_that_compaction_removed_are_not_given_up_as_lost(tmp_path
             assert doctor(stage, tmp_path, "drop-batches")[0] == 0
         stage.run_until(stage.is_in_sync)
         assert not is_given_up(stage, 1, TOPIC, 0)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("has_second_fault", [False, True])
+def test_a_compacted_log_is_not_truncated_at_its_missing_first_offsets(has_second_fault, tmp_path):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        compact_without_the_first_segment(stage)
+        expected = stage.values(1)
+        stage.stop(1)
+        if has_second_fault:
+            corrupt(stage, 1, HIDDEN)
+            expected = expected[: expected.index(VALUES[HIDDEN])]
+        code, output = doctor(stage, tmp_path, "truncate")
+        assert stored(stage, 1) == expected
+        assert "would end it at offset 0" not in output
+        if not has_second_fault:
+            assert code == 1, "the loss is no longer reported"
+
+
+@pytest.mark.extended
+def test_missing_first_offsets_are_no_torn_end_without_a_recovery_point(tmp_path):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        compact_without_the_first_segment(stage)
+        stage.kill(1)
+        stage.disks[1].unlink("/data/recovery-point-offset-checkpoint")
+        code, output = doctor(stage, tmp_path, "lossless")
+        assert (code, "never synced" in output) == (1, False), output
+
+
+@pytest.mark.extended
+def test_missing_first_offsets_below_the_log_start_are_no_loss(tmp_path):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        compact_without_the_first_segment(stage)
+        stage.ask(1, requests.set_config(2, TOPIC, "cleanup.policy", "compact,delete"))
+        stage.run_for(200)
+        leader = stage.state.leader
+        assert not stage.result(leader, requests.delete_records(TOPIC, 16)).error_code
+        stage.kill(leader)
+        code, output = doctor(stage, tmp_path, "lossless", leader)
+        assert code == 0, output

@@ -11,6 +11,9 @@ from barnabas.storage.loading.verdict import Evidence, Verdict
 FINDINGS_PER_PARTITION_MAX = 10_000
 """Bounds the memory used when a disk returns garbage."""
 
+MISSING_START = "missing-start"
+"""The kind of finding for lost offsets before a compacted log's first batch. No repair truncates there."""
+
 
 class Severity(Enum):
     DAMAGE = "damage"

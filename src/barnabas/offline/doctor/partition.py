@@ -14,7 +14,7 @@ from barnabas.base.uuids import uuid_text
 from barnabas.metadata.log_replay import known_end as metadata_known_end
 from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan, finding_of
 from barnabas.offline.doctor.epochs import check_epoch_file
-from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.indexes import abort_findings, index_findings
 from barnabas.offline.doctor.metadata_files import check_metadata_files
 from barnabas.offline.doctor.producers import ProducerTracker
@@ -380,10 +380,10 @@ class _Examination:
 
     def _before_first_batch(self, path: str, base: int, first_offset: int) -> None:
         """Report missing first segments, once compaction has merged their empty stand-in with later ones."""
-        if first_offset > base and (base, HOLE) in self._findings:
+        if first_offset > max(base, self._evidence.deleted_to) and (base, HOLE) in self._findings:
             cause = f"offsets {base} to {first_offset - 1} are missing at its start"
-            gap = replace(missing(0, base, first_offset, "offset-gap"), cause=cause)
-            self._add_flaw(finding_of(gap, path, self._synced_to()))
+            gap = replace(missing(0, base, first_offset, MISSING_START), cause=cause)
+            self._add_flaw(finding_of(gap, path, EVERYTHING))  # only synced data is compacted
 
     def _synced_to(self) -> int:
         if self._target.live:
@@ -403,7 +403,7 @@ class _Examination:
         self._report.add(finding := replace(found, leader_epoch=self._epoch, markers=markers))
         if finding.fix is not Fix.RESTORE:
             self._producers.mark_uncertain()
-        if finding.fix in (Fix.CUT, Fix.DROP):
+        if finding.fix in (Fix.CUT, Fix.DROP) and finding.kind != MISSING_START:
             self._first_corruption = self._first_corruption or finding
 
     def _lost_markers(self, loss: Loss) -> tuple[bytes, ...]:

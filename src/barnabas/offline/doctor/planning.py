@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
-from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
+from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Patch, Severity
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.offline.doctor.rewriting import SegmentRewrite
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
@@ -70,6 +70,8 @@ def plan_repair(
             return None
         mode = "lossless"
     verdict, findings = report.verdict, report.findings
+    if mode == "truncate":
+        findings = [finding for finding in findings if finding.kind != MISSING_START]
     is_foreign = (
         any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
     )
@@ -103,7 +105,7 @@ def plan_repair(
     if target.topic == METADATA_TOPIC:
         losses = changes.restart_at_snapshot(losses)
     if mode == "truncate":
-        changes.truncate(losses)
+        changes.truncate([loss for loss in losses if loss.kind != MISSING_START])
     else:
         may_drop = plan.is_older_copy or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
         deleted_to = report.evidence.deleted_to if report.evidence else 0
