@@ -56,6 +56,7 @@ def check_calls(function, released):
         "36c4382e",
         "464e570d",
         "00d2e60e",
+        "28bbe3d8",
     ],
 )
 def test_released_names_resolve_and_take_their_arguments(release):
