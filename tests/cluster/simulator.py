@@ -38,6 +38,7 @@ SETTINGS = {
     "controller.quorum.voters": f"{CONTROLLER}@localhost:{CONTROLLER}",
     "broker.session.timeout.ms": SESSION_MS,
     "broker.heartbeat.interval.ms": 300,
+    "controlled.shutdown.timeout.ms": 12_000,
     "controller.socket.timeout.ms": 600,
     "controller.quorum.request.timeout.ms": 300,
     "socket.connection.setup.timeout.ms": 400,

@@ -69,8 +69,9 @@ def test_the_observer_tries_the_next_controller_and_follows_its_leader_hint(scri
 
 
 def test_only_one_fetch_under_the_brokers_replica_id_is_in_flight(script):
+    script.catch_up(voters(7))
     script.observer.when_current(mock.Mock())
-    in_flight = [call.args[1] for call in script.send.call_args_list[1:]]
+    in_flight = [call.args[1] for call in script.send.call_args_list[-2:]]
     assert [request.replica_state.replica_id for request in in_flight] == [load_settings().node_id, -1]
 
 

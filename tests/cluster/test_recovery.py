@@ -355,6 +355,8 @@ def test_r24_recovery_chooses_again_if_the_old_leader_commits_more_records_meanw
     lose_power(stage, second=())
     stage.wait_for_isr(1, 2)
     recovery, step = stage.recovery()
+    for node_id in (1, 2):  # a new connection for forwarding needs a fetch
+        stage.ask(node_id, m.ListPartitionReassignmentsRequest())
     with stage.holding(CONTROLLER, 1, ApiKey.FETCH), stage.holding(CONTROLLER, 2, ApiKey.FETCH):
         assert step() == ["orders-0: keeping the log of broker 3"]
         for value in (b"x", b"y", b"z"):

@@ -311,6 +311,9 @@ def test_r26_deleted_first_segments_make_no_other_replica_drop_records(has_room,
         stage.stop(2), stage.start(2)
         stage.stop(3), stage.start(3)
         stage.run_until(stage.is_in_sync)
+        # If broker 1 was elected meanwhile, it stays leader, because writes need all three replicas.
+        stage.stop(1), stage.start(1)
+        stage.run_until(stage.is_in_sync)
         stage.run_for(3000)
         assert (consume(stage), stage.values(2), stage.values(3)) == ((VALUES, E.NONE), VALUES, VALUES)
         assert stage.values(1) == (VALUES if has_room else VALUES[20:])

@@ -1,17 +1,26 @@
 """Cluster metadata, broker connections and retries.
 
 Transient failures are retried until a deadline. The last error is then raised, instead of a bare timeout.
+A client stays with the cluster that it reached first, even if another cluster takes over an address.
 """
 
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.retries import next_backoff
+from barnabas.client.address import address_text
 from barnabas.client.connection import Connection
-from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, topic_error
+from barnabas.client.errors import (
+    BrokerError,
+    ClientError,
+    ConnectionLostError,
+    UnsupportedByBrokerError,
+    topic_error,
+)
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.client_config import ClientSecurity
@@ -146,6 +155,7 @@ class Cluster:
         self._addresses: dict[int, tuple[str, int]] = {}
         self._connections: dict[int, Connection] = {}
         self._any: Connection | None = None
+        self._cluster_id: str | None = None
         self._controller = -1
         self._topics: dict[str, TopicInfo] = {}
 
@@ -226,7 +236,7 @@ class Cluster:
             address = self._addresses.get(node_id)
             if address is None:
                 raise ConnectionLostError(f"broker {node_id} is not known to the cluster")
-            connection = self._connections[node_id] = self._connect(*address)
+            connection = self._connections[node_id] = self._connect_in_cluster(*address)
         return connection
 
     def topics(self, names: list[str] | None = None) -> list[TopicInfo]:
@@ -289,13 +299,28 @@ class Cluster:
             failures = []
             for host, port in dict.fromkeys([*self._bootstrap, *self._addresses.values()]):
                 try:
-                    self._any = self._connect(host, port)
+                    self._any = self._connect_in_cluster(host, port)
                     break
                 except ConnectionLostError as error:
                     failures.append(str(error))
             else:
                 raise ConnectionLostError("; ".join(dict.fromkeys(failures)))
         return self._any
+
+    def _connect_in_cluster(self, host: str, port: int) -> Connection:
+        """Connect to a broker. Raise ConnectionLostError unless it is in the cluster of the first one."""
+        with ExitStack() as on_failure:
+            connection = self._connect(host, port)
+            on_failure.callback(connection.close)
+            found = _cluster_id_of(connection)
+            if self._cluster_id not in (None, found):
+                raise ConnectionLostError(
+                    f"{address_text(host, port)} belongs to cluster {found}, "
+                    f"but this client began with cluster {self._cluster_id}"
+                )
+            on_failure.pop_all()
+        self._cluster_id = found
+        return connection
 
     def _connect(self, host: str, port: int) -> Connection:
         return Connection(
@@ -316,6 +341,15 @@ class Cluster:
     def _forget_all(self) -> None:
         self.close()
         self._controller = -1
+
+
+def _cluster_id_of(connection: Connection) -> str | None:
+    try:
+        response = connection.request(ApiKey.METADATA, metadata_request([], create=False))
+    except UnsupportedByBrokerError:  # a controller's listener
+        return None
+    cluster_id: str | None = response.cluster_id
+    return cluster_id
 
 
 def metadata_request(names: list[str] | None, *, create: bool) -> Any:

@@ -25,8 +25,11 @@ CallLater = Callable[[int, Callable[[], None]], Timer]
 OnResponse = Callable[[Any], None]
 """Receives the response, or None if the request failed and may or may not have been executed."""
 
+Confirmation = Generator[Message, Any, None]
+"""Yields requests and receives their responses. Raises ClientError if the node is not the expected one."""
 
-_Setup = Generator[list[bytes] | Callable[[], object], Any, None]
+_SetupStep = list[bytes] | Callable[[], object]
+_Setup = Generator[_SetupStep, Any, None]
 
 
 class Link(Protocol):
@@ -46,11 +49,12 @@ class Connector:
 
     Attributes:
         dial: opens a connection, given (address, on_frame, on_lost).
-        setup_timeout_ms: for connecting, TLS, ApiVersions and authentication together.
+        setup_timeout_ms: for connecting, TLS, ApiVersions, authentication and `confirm` together.
         authenticate: starts a SASL login.
         run_blocking: runs the login's key derivation or token request.
         waits_while_moving: a request's timeout counts from the last progress of a large frame, which a slow
             link may take much longer to carry.
+        confirm: checks who answers on a new connection, after the login and before any request is sent.
     """
 
     listener: str
@@ -60,6 +64,7 @@ class Connector:
     authenticate: Callable[[], Login] | None = None
     run_blocking: RunBlocking = run_inline
     waits_while_moving: bool = False
+    confirm: Callable[[Address], Confirmation] | None = None
 
 
 @dataclass(slots=True)
@@ -154,24 +159,32 @@ class Channel:
         connector = self._connector
         self._is_expiring, self._session = False, None
         self._conversation = Conversation(self._client_id, __version__)
-        self._setup = self._negotiate(), connector.call_later(connector.setup_timeout_ms, self._timed_out)
+        timer = connector.call_later(connector.setup_timeout_ms, self._timed_out)
+        self._setup = self._negotiate(address), timer
         self._link = connector.dial(address, self._received, self.reset)
         self._continue_setup(None)
 
-    def _negotiate(self) -> _Setup:
+    def _negotiate(self, address: Address) -> _Setup:
         conversation = self._conversation
         older = conversation.handshake_received((yield conversation.handshake_frame()))
         while older is not None:
             older = conversation.handshake_received((yield conversation.handshake_frame(older)))
         if self._connector.authenticate is not None:
-            exchange, response = self._connector.authenticate(), None
-            try:
-                while True:
-                    step = exchange.send(response)
-                    response = yield step if callable(step) else self._frame(step)
-            except StopIteration as done:
-                if done.value is not None:
-                    self._session = self._connector.call_later(done.value, self._expire)
+            session_ms = yield from self._exchange(self._connector.authenticate())
+            if session_ms is not None:
+                self._session = self._connector.call_later(session_ms, self._expire)
+        if self._connector.confirm is not None:
+            yield from self._exchange(self._connector.confirm(address))
+
+    def _exchange(self, steps: Login | Confirmation) -> Generator[_SetupStep, Any, Any]:
+        """Encode the requests that `steps` yields, pass the responses back, and return its result."""
+        response = None
+        try:
+            while True:
+                step = steps.send(response)
+                response = yield step if callable(step) else self._frame(step)
+        except StopIteration as done:
+            return done.value
 
     def _expire(self) -> None:
         self._is_expiring = True

@@ -30,6 +30,9 @@ _log = logging.getLogger(__name__)
 _URGENT_INTERVAL_MS: Final = 50
 """Between heartbeats while this broker waits for the controller's permission to serve or to stop."""
 
+_LONG_SHUTDOWN_MS: Final = 5000
+"""After this time, the log says why a controlled shutdown has not ended."""
+
 _NO_PROGRESS: Final = "the controller did not admit this broker within initial.broker.registration.timeout.ms"
 _REFUSALS: Final[dict[int, str]] = {
     ErrorCode.INCONSISTENT_CLUSTER_ID: "wrong cluster id",
@@ -173,18 +176,27 @@ class Membership:
         self._heartbeat_now()
 
     def leave(self, on_released: Callable[[], None]) -> None:
-        """Request a controlled shutdown; call back once it is confirmed, or after the session timeout."""
+        """Request a controlled shutdown; call back once it is confirmed, or has timed out."""
         if self._on_released is not None:
             return
+        timeout_ms = self._settings.integer("controlled.shutdown.timeout.ms")
+
+        def explain_wait() -> None:
+            _log.warning(
+                "still serving until the controller confirms the controlled shutdown, for at most "
+                "controlled.shutdown.timeout.ms=%d; a second signal stops this broker at once",
+                timeout_ms,
+            )
 
         def give_up() -> None:
             _log.warning("the controller did not confirm the controlled shutdown; stopping anyway")
-            on_released()
+            released()
 
-        timer = self._call_later(self._settings.integer("broker.session.timeout.ms"), give_up)
+        timers = self._call_later(_LONG_SHUTDOWN_MS, explain_wait), self._call_later(timeout_ms, give_up)
 
         def released() -> None:
-            timer.cancel()
+            for timer in timers:
+                timer.cancel()
             on_released()
 
         self._on_released = released

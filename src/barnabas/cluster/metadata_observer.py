@@ -10,6 +10,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
@@ -18,9 +19,11 @@ from barnabas.base.retries import next_backoff
 from barnabas.base.uuids import METADATA_TOPIC_ID, NULL_UUID
 from barnabas.client.address import address_text
 from barnabas.client.errors import error_name
+from barnabas.cluster.channel import Address
 from barnabas.cluster.last_run import MetadataPosition
-from barnabas.cluster.quorum import Quorum
+from barnabas.cluster.quorum import METADATA, Quorum
 from barnabas.cluster.unclean_elections import UncleanElections
+from barnabas.cluster.voter_check import VoterCheck
 from barnabas.config.settings import Settings
 from barnabas.metadata.batches import LogRecord, read_records
 from barnabas.metadata.image import MetadataDelta, MetadataImage
@@ -41,6 +44,19 @@ TOO_OLD: Final = (
 _CONTROLLER_ENDPOINTS: Final = 2
 
 
+@dataclass(slots=True)
+class _Download:
+    """A snapshot that is being fetched.
+
+    Each controller writes its own snapshots, so only the leader of `leader_epoch` can continue this one.
+    """
+
+    leader_epoch: int
+    end_offset: int
+    epoch: int
+    content: bytearray = field(default_factory=bytearray)
+
+
 class MetadataObserver:
     """Fetches the metadata log from the active controller into the image, and follows a failover.
 
@@ -54,6 +70,7 @@ class MetadataObserver:
         position: the last record in the image.
         expected: the last record applied before the restart; see `has_expected`.
         unclean_elections: those seen in the log; a snapshot shows none.
+        voters: decides whether fetches may carry this broker's node id.
         is_caught_up: whether the image has reached the high watermark at least once.
         failures: why each controller did not serve metadata; empty while one does.
     """
@@ -67,18 +84,17 @@ class MetadataObserver:
         fail: Callable[[str], None],
     ) -> None:
         self.image = MetadataImage()
-        self.cluster_id: str | None = None
         self.directory_id = NULL_UUID
         self.kraft_version = 0
         self.end_offset = 0
         self.position = self.expected = MetadataPosition()
         self.unclean_elections = UncleanElections()
         self._has_diverged = False
-        self.leader_epoch = 0
+        self.voters = VoterCheck(quorum, self.image, settings.node_id, fail)
         self.is_caught_up = False
         self.failures: dict[str, str] = {}
         self._quorum = quorum
-        self._channel = quorum.channel("metadata")
+        self._channel = quorum.channel(METADATA)
         self._settings = settings
         self._timeout_ms = settings.integer("controller.quorum.request.timeout.ms")
         self._publish = publish
@@ -87,9 +103,27 @@ class MetadataObserver:
         self._high_watermark = -1
         self._uncommitted: deque[LogRecord] = deque()
         self._backoff_ms = 0
-        self._furthest = (0, 0)  # an offset, and the bytes of a snapshot after it
+        self._download: _Download | None = None
+        self._last_leader: tuple[Address, int] | None = None  # its own address, and its epoch
+        self._wrong_addresses: set[Address] = set()
         self._progress_ms = -math.inf
         self._waiting: dict[Callable[[], None], int] = {}
+
+    @property
+    def cluster_id(self) -> str | None:
+        return self._quorum.cluster_id
+
+    @cluster_id.setter
+    def cluster_id(self, cluster_id: str | None) -> None:
+        self._quorum.cluster_id = cluster_id
+
+    @property
+    def leader_epoch(self) -> int:
+        return self._quorum.epoch
+
+    @leader_epoch.setter
+    def leader_epoch(self, epoch: int) -> None:
+        self._quorum.epoch = epoch
 
     @property
     def has_expected(self) -> bool:
@@ -103,20 +137,23 @@ class MetadataObserver:
         """Return the time since the observer last got further in a backlog of metadata.
 
         The records that a caught-up observer receives do not count: Apache Kafka writes some all the time.
+        After a failure, a response counts only once it is complete, since its bytes may have arrived before.
         """
         since_ms = self._quorum.clock.monotonic_ms() - self._progress_ms
         return since_ms if self.failures else min(since_ms, self._channel.since_progress_ms())
 
-    def _note_progress(self, offset: int, snapshot_bytes: int = 0) -> None:
-        if (offset, snapshot_bytes) > self._furthest:  # a download that starts again is no progress
-            self._furthest = offset, snapshot_bytes
-            self._progress_ms = self._quorum.clock.monotonic_ms()
+    def _note_progress(self) -> None:
+        self._progress_ms = self._quorum.clock.monotonic_ms()
+
+    def _note_success(self) -> None:
+        if self.failures:
+            _log.info("the active controller is %s", address_text(*self._quorum.address))
+        self.failures, self._backoff_ms = {}, 0
 
     def start(self, cluster_id: str | None) -> None:
         """Start fetching the metadata of the cluster with this id; with None, adopt the controllers' id."""
         self.cluster_id = cluster_id
-        request = m.DescribeClusterRequest(endpoint_type=_CONTROLLER_ENDPOINTS)
-        self._send(request, self._identified, partial(self.start, cluster_id))
+        self._send(_cluster_id_request(), self._identified, partial(self.start, cluster_id))
 
     def when_current(self, then: Callable[[], None]) -> None:
         """Call `then` once the image reaches the controller's high watermark, or on failure or timeout."""
@@ -144,9 +181,7 @@ class MetadataObserver:
                 self._waiting[release] = data.high_watermark
                 self._quorum.connector.call_later(self._timeout_ms, release)
 
-        request = self._fetch_request(0, 1)
-        request.replica_state = m.FetchRequestReplicaState()
-        request.topics[0].partitions[0].replica_directory_id = NULL_UUID
+        request = self._fetch_request(0, 1, is_anonymous=True)
         self._quorum.send("high-watermark", request, received, self._timeout_ms)
 
     def _send(self, request: m.Message, handle: Callable[[Any], None], again: Callable[[], None]) -> None:
@@ -175,37 +210,68 @@ class MetadataObserver:
         self._quorum.connector.call_later(self._backoff_ms, again)
 
     def _identified(self, response: m.DescribeClusterResponse) -> None:
-        where = address_text(*self._quorum.address)
+        again = partial(self.start, self.cluster_id)
         if response.error_code == ErrorCode.MISMATCHED_ENDPOINT_TYPE:
-            raise MetadataError(f"{where} is a broker listener, not a controller listener")
+            where = address_text(*self._quorum.address)
+            self._wrong_address(f"{where} is a broker listener, not a controller listener", again)
+            return
         if response.error_code and self.cluster_id is None:
             why = f"{error_name(response.error_code)} instead of its cluster id (CLUSTER_ID can supply it)"
             # A controller that is still loading its metadata returns this error too.
             if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
                 why = TOO_OLD
-            self._try_another(why, partial(self.start, None))
+            self._try_another(why, again)
             return
         if not response.error_code and self.cluster_id not in (None, response.cluster_id):
-            raise MetadataError(
-                f"wrong cluster id: this broker has {self.cluster_id}, but the controller at {where} has "
-                f"{response.cluster_id}; move the directory away to start empty, "
-                "or use `barnabas cluster convert` for a standalone one"
-            )
+            self._other_cluster(response.cluster_id, again)
+            return
         for node in response.brokers:
             self._quorum.voters.setdefault(node.broker_id, (node.host, node.port))
         self.cluster_id = self.cluster_id or response.cluster_id
         self._fetch()
 
-    def _fetch(self) -> None:
-        if self._settings.node_id in self._quorum.voters:
-            self._fail(f"duplicate node id: {self._settings.node_id} is a controller; set another node.id")
-            return
-        max_bytes = self._settings.integer("controller.quorum.fetch.max.bytes")
-        self._send(
-            self._fetch_request(_WAIT_MS if self.is_caught_up else 0, max_bytes), self._fetched, self._fetch
+    def _name_other_cluster(self, response: m.DescribeClusterResponse) -> None:
+        """Report a controller that has refused this broker's cluster id, with its own id if it gives that."""
+        if response.error_code:
+            self._other_cluster("another", self._fetch)
+        elif response.cluster_id != self.cluster_id:
+            self._other_cluster(response.cluster_id, self._fetch)
+        else:  # the address has changed hands again
+            self._try_another(error_name(ErrorCode.INCONSISTENT_CLUSTER_ID), self._fetch)
+
+    def _other_cluster(self, their_id: str, again: Callable[[], None]) -> None:
+        if self._last_leader is None:
+            advice = (
+                "correct the address, or move the directory away to start empty, "
+                "or use `barnabas cluster convert` for a standalone one"
+            )
+        else:
+            advice = "the address is wrong or was reused, or the controllers were reset"
+        self._wrong_address(
+            f"wrong cluster id: this broker has {self.cluster_id}, but the controller at "
+            f"{address_text(*self._quorum.address)} has {their_id}; {advice}",
+            again,
         )
 
-    def _fetch_request(self, wait_ms: int, max_bytes: int) -> m.FetchRequest:
+    def _wrong_address(self, why: str, again: Callable[[], None]) -> None:
+        """Skip an address that has no controller of this cluster. Startup fails if every address is wrong."""
+        if self._last_leader is None:
+            self._wrong_addresses.add(self._quorum.address)
+            if self._wrong_addresses.issuperset(self._quorum.known_addresses()):
+                raise MetadataError(why)
+        self._try_another(why, again)
+
+    def _fetch(self) -> None:
+        if self.voters.is_refused:
+            return
+        request = self._fetch_request(
+            _WAIT_MS if self.is_caught_up else 0,
+            self._settings.integer("controller.quorum.fetch.max.bytes"),
+            is_anonymous=not self.voters.may_use_id,
+        )
+        self._send(request, self._fetched, self._fetch)
+
+    def _fetch_request(self, wait_ms: int, max_bytes: int, *, is_anonymous: bool) -> m.FetchRequest:
         last = self._uncommitted[-1] if self._uncommitted else None
         partition = m.FetchRequestFetchPartition(
             current_leader_epoch=self.leader_epoch,
@@ -213,11 +279,12 @@ class MetadataObserver:
             last_fetched_epoch=last.epoch if last else self._last_epoch,
             partition_max_bytes=max_bytes,
             high_watermark=self._high_watermark,
-            replica_directory_id=self.directory_id,
+            replica_directory_id=NULL_UUID if is_anonymous else self.directory_id,
         )
+        replica_id = -1 if is_anonymous else self._settings.node_id
         return m.FetchRequest(
             cluster_id=self.cluster_id,
-            replica_state=m.FetchRequestReplicaState(replica_id=self._settings.node_id),
+            replica_state=m.FetchRequestReplicaState(replica_id=replica_id),
             max_wait_ms=wait_ms,
             max_bytes=max_bytes,
             topics=[
@@ -226,23 +293,29 @@ class MetadataObserver:
         )
 
     def _fetched(self, response: m.FetchResponse) -> None:
-        if response.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID and not self.is_caught_up:
-            raise MetadataError(f"wrong cluster id: the controllers do not belong to {self.cluster_id}")
+        if response.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID:
+            self._send(_cluster_id_request(), self._name_other_cluster, self._fetch)
+            return
         if response.error_code:
             self._try_another(error_name(response.error_code), self._fetch)
             return
-        for node in response.node_endpoints:
-            self._quorum.voters.setdefault(node.node_id, (node.host, node.port))
-        data = response.responses[0].partitions[0]
+        if not response.responses:  # a broker's listener can respond so
+            self._try_another("not a controller", self._fetch)
+            return
+        quorum, data = self._quorum, response.responses[0].partitions[0]
+        if data.current_leader.leader_epoch >= quorum.epoch:
+            quorum.voters |= {node.node_id: (node.host, node.port) for node in response.node_endpoints}
         if data.error_code:
             self._redirected(data)
             return
-        if self.failures:
-            _log.info("the active controller is %s", address_text(*self._quorum.address))
-        self.failures, self._backoff_ms = {}, 0
+        self._last_leader = quorum.voters.get(data.current_leader.leader_id, quorum.address), quorum.epoch
         if data.snapshot_id.end_offset >= 0:
-            self._fetch_snapshot(data.snapshot_id.end_offset, data.snapshot_id.epoch, bytearray())
+            if self._download is None or self._download.leader_epoch != quorum.epoch:
+                self._download = _Download(quorum.epoch, data.snapshot_id.end_offset, data.snapshot_id.epoch)
+            self._fetch_snapshot(self._download)
             return
+        self._download = None
+        self._note_success()
         if data.diverging_epoch.end_offset < 0:
             self._apply_fetched(data)
         elif self._uncommitted:
@@ -253,15 +326,36 @@ class MetadataObserver:
 
     def _redirected(self, data: m.FetchResponsePartitionData) -> None:
         leader = data.current_leader
-        self.leader_epoch = max(self.leader_epoch, leader.leader_epoch)
+        self._quorum.note_epoch(leader.leader_epoch)
         address = self._quorum.voters.get(leader.leader_id, self._quorum.address)
         if data.error_code == ErrorCode.FENCED_LEADER_EPOCH:
             self._fetch()
+        elif data.error_code == ErrorCode.UNKNOWN_LEADER_EPOCH and leader.leader_id >= 0:
+            self._leader_of_older_epoch(leader.leader_epoch)
         elif address != self._quorum.address and leader.leader_epoch == self.leader_epoch:
             self._quorum.switch_to(address)
             self._quorum.connector.call_later(self._backoff_ms, self._fetch)
         else:
             self._try_another("not the active controller", self._fetch)
+
+    def _leader_of_older_epoch(self, epoch: int) -> None:
+        """Skip a controller that has missed an election, or raise if the quorum has gone back in time.
+
+        A controller stores its epoch. So if the last known leader is itself part of a working quorum in an
+        older epoch, it has lost its data, and so have the controllers that elected it.
+        """
+        if self._last_leader is not None:
+            address, led_epoch = self._last_leader
+            if address == self._quorum.address and epoch < led_epoch:
+                raise MetadataError(
+                    f"the controllers were reset or restored: the one at {address_text(*address)} has led "
+                    f"the quorum in epoch {led_epoch}, but is now in epoch {epoch}"
+                )
+        self._try_another(
+            f"it is in epoch {epoch}, but this broker has seen epoch {self.leader_epoch}, "
+            "so it has missed an election, or was reset or restored",
+            self._fetch,
+        )
 
     def _apply_fetched(self, data: Any) -> None:
         uncommitted = self._uncommitted
@@ -279,9 +373,11 @@ class MetadataObserver:
                 self._has_diverged = self.expected.timestamp not in (-1, entry.timestamp)
         if delta.record_count:
             self._publish(delta)
-        if self.end_offset < data.high_watermark:
-            self._note_progress(self.end_offset)
-        self.is_caught_up |= self.end_offset >= data.high_watermark > 0 and bool(self.image.features)
+        if self.end_offset < data.high_watermark and data.records:
+            self._note_progress()
+        if self.end_offset >= data.high_watermark > 0 and self.image.features:
+            self.is_caught_up = True
+            self.voters.check(uncommitted)
         for release in [one for one, offset in self._waiting.items() if offset <= self.end_offset]:
             release()
 
@@ -293,6 +389,7 @@ class MetadataObserver:
         elif entry.control is ControlType.KRAFT_VERSION:
             self.kraft_version = entry.message.kraft_version
         elif entry.control is ControlType.KRAFT_VOTERS:
+            self.voters.replay(entry.message)
             self._quorum.voters = {
                 voter.voter_id: (endpoint.host, endpoint.port)
                 for voter in entry.message.voters
@@ -309,17 +406,22 @@ class MetadataObserver:
     def _lost_metadata(self) -> MetadataError:
         return MetadataError(f"the controllers have lost committed metadata below offset {self.end_offset}")
 
-    def _fetch_snapshot(self, end_offset: int, epoch: int, content: bytearray) -> None:
+    def _fetch_snapshot(self, download: _Download) -> None:
+        end_offset, epoch, content = download.end_offset, download.epoch, download.content
+
         def received(response: Any) -> None:
             if response.error_code or response.topics[0].partitions[0].error_code:
+                self._download = None
                 self._quorum.retry(self._fetch)  # a newer snapshot or another leader
                 return
             piece = response.topics[0].partitions[0]
             content.extend(piece.unaligned_records)
-            self._note_progress(self.end_offset, len(content))
+            self._note_success()
+            self._note_progress()
             if len(content) < piece.size:
-                self._fetch_snapshot(end_offset, epoch, content)
+                self._fetch_snapshot(download)
                 return
+            self._download = None
             loaded, ignored = MetadataImage(), MetadataDelta()
             for entry in read_records(content, where="the metadata snapshot"):
                 self._replay(entry, loaded, ignored)
@@ -335,12 +437,14 @@ class MetadataObserver:
             current_leader_epoch=self.leader_epoch,
             snapshot_id=m.FetchSnapshotRequestSnapshotId(end_offset=end_offset, epoch=epoch),
             position=len(content),
-            replica_directory_id=self.directory_id,
         )
         request = m.FetchSnapshotRequest(
             cluster_id=self.cluster_id,
-            replica_id=self._settings.node_id,
             max_bytes=self._settings.integer("controller.quorum.fetch.snapshot.max.bytes"),
             topics=[m.FetchSnapshotRequestTopicSnapshot(name=TOPIC, partitions=[partition])],
         )
         self._send(request, received, self._fetch)
+
+
+def _cluster_id_request() -> m.DescribeClusterRequest:
+    return m.DescribeClusterRequest(endpoint_type=_CONTROLLER_ENDPOINTS)

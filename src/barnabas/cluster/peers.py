@@ -1,29 +1,67 @@
-"""Requests to other brokers, on the inter-broker listener."""
+"""Requests to other brokers, on the inter-broker listener.
+
+Most requests between brokers carry no cluster id, and an address can pass to a broker of another cluster. So
+each new connection first asks for the cluster id (R31).
+"""
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from operator import attrgetter
 from typing import Final
 
-from barnabas.cluster.channel import Address, Channel, Connector, OnResponse
+from barnabas.client.address import address_text
+from barnabas.client.errors import ClientError
+from barnabas.cluster.channel import Address, Channel, Confirmation, Connector, OnResponse
 from barnabas.metadata.image import MetadataDelta, MetadataImage
+from barnabas.protocol import messages as m
 from barnabas.protocol.structures import Message
+
+_log = logging.getLogger(__name__)
 
 CHANNELS_PER_API_MAX: Final = 8
 """A broker serves one request of a connection at a time, and these requests wait for replication."""
 
 
 class Peers:
-    """A pool of connections for each broker and API. Requests can overtake each other."""
+    """A pool of connections for each broker and API. Requests can overtake each other.
 
-    def __init__(self, connector: Connector, image: MetadataImage, *, node_id: int, timeout_ms: int) -> None:
+    Args:
+        cluster_id: returns this broker's cluster id. Without it, any broker is trusted.
+    """
+
+    def __init__(
+        self,
+        connector: Connector,
+        image: MetadataImage,
+        *,
+        node_id: int,
+        timeout_ms: int,
+        cluster_id: Callable[[], str | None] | None = None,
+    ) -> None:
         self.connector = connector
+        if cluster_id is not None:
+            self.connector = replace(connector, confirm=partial(self._confirm_cluster, cluster_id))
+        self._foreign_addresses: set[Address] = set()
         self._image = image
         self._client_id = f"broker-{node_id}"
         self._timeout_ms = timeout_ms
         self._pools: dict[tuple[int, int | None], list[Channel]] = defaultdict(list)
+
+    def _confirm_cluster(self, cluster_id: Callable[[], str | None], address: Address) -> Confirmation:
+        response = yield m.MetadataRequest(topics=[])
+        if response.cluster_id == cluster_id():
+            self._foreign_addresses.discard(address)
+            return
+        why = f"{address_text(*address)} belongs to cluster {response.cluster_id}, not to {cluster_id()}"
+        if address not in self._foreign_addresses:
+            self._foreign_addresses.add(address)
+            _log.warning("%s, so nothing is sent there; check the brokers' advertised.listeners", why)
+        raise ClientError(why)
 
     def address(self, broker_id: int) -> Address | None:
         """Return where a broker is reached; None if it is unknown or lacks the inter-broker listener."""

@@ -1,19 +1,33 @@
 """Tracks the active controller, and retries requests through a failover.
 
-The metadata observer always has a fetch in flight, so it alone searches for the active controller.
+The metadata observer always has a fetch in flight, so it alone searches for the active controller. During
+that search, `Quorum.address` can belong to a standby controller, to a deposed one or to another cluster. Most
+requests carry neither a cluster id nor an epoch, so they are sent only on a connection that has shown that it
+leads this cluster's quorum in the newest known epoch (R30).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ErrorCode
-from barnabas.cluster.channel import Address, Channel, Connector, OnResponse
+from barnabas.base.uuids import METADATA_TOPIC_ID
+from barnabas.client.address import address_text
+from barnabas.client.errors import ClientError
+from barnabas.cluster.channel import Address, Channel, Confirmation, Connector, OnResponse
+from barnabas.metadata.metadata_log import TOPIC
+from barnabas.protocol import messages as m
 from barnabas.protocol.structures import Message
 
 RETRY_MS: Final = 100
+METADATA: Final = "metadata"
+"""The purpose of the observer's connection, which is the only one that need not reach the leader."""
+
+_BEYOND_ANY_LOG: Final = 2**62
+"""A leader responds to a Fetch at this offset at once, without records."""
 
 
 class Quorum:
@@ -24,7 +38,9 @@ class Quorum:
 
     Attributes:
         address: of the controller that is believed to be active.
-        voters: the addresses known by node id.
+        voters: the addresses known by node id. They can include former voters.
+        cluster_id: None until a broker with empty directories has learnt it.
+        epoch: the newest quorum epoch that a controller of this cluster has reported.
     """
 
     def __init__(
@@ -39,6 +55,8 @@ class Quorum:
         self.connector = connector
         self.address = bootstrap[0]
         self.voters: dict[int, Address] = {}
+        self.cluster_id: str | None = None
+        self.epoch = 0
         self.clock = clock
         self._bootstrap = bootstrap
         self._node_id = node_id
@@ -49,8 +67,33 @@ class Quorum:
     def channel(self, purpose: str) -> Channel:
         """Return the controller connection for `purpose`. Each has its own, so none waits behind another."""
         if purpose not in self._channels:
-            self._channels[purpose] = Channel(self.connector, f"broker-{self._node_id}-{purpose}")
+            connector = self.connector
+            if purpose != METADATA:
+                connector = replace(connector, confirm=self._confirm_leader)
+            self._channels[purpose] = Channel(connector, f"broker-{self._node_id}-{purpose}")
         return self._channels[purpose]
+
+    def _confirm_leader(self, address: Address) -> Confirmation:
+        """Send a metadata fetch, which succeeds only at the leader of this cluster id and epoch."""
+        partition = m.FetchRequestFetchPartition(
+            current_leader_epoch=self.epoch, fetch_offset=_BEYOND_ANY_LOG, last_fetched_epoch=self.epoch
+        )
+        topic = m.FetchRequestFetchTopic(topic=TOPIC, topic_id=METADATA_TOPIC_ID, partitions=[partition])
+        response = yield m.FetchRequest(cluster_id=self.cluster_id, topics=[topic])
+        errors = [one.error_code for topic in response.responses for one in topic.partitions]
+        if response.error_code or errors != [ErrorCode.NONE]:
+            raise ClientError(f"{address_text(*address)} is not the active controller")
+
+    def note_epoch(self, epoch: int) -> None:
+        """If this epoch is newer, drop the connections that were confirmed before it. `send` retries."""
+        if epoch > self.epoch:
+            self.epoch = epoch
+            for purpose, channel in self._channels.items():
+                if purpose != METADATA:
+                    channel.reset("the quorum has a newer epoch")
+
+    def known_addresses(self) -> list[Address]:
+        return list(dict.fromkeys([*self._bootstrap, *self.voters.values()]))
 
     def switch_to(self, address: Address) -> None:
         """Send to this controller from now on. Requests in flight to another one fail, and `send` retries."""
@@ -61,7 +104,7 @@ class Quorum:
 
     def rotate(self) -> None:
         """Try the next known controller."""
-        known = list(dict.fromkeys([*self._bootstrap, *self.voters.values()]))
+        known = self.known_addresses()
         self._rotations += 1
         self.switch_to(known[self._rotations % len(known)])
 

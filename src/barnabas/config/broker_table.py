@@ -759,6 +759,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Worker threads for reads that miss the page cache; with 0 they block the event loop."),
     ("compatibility.kafka.version", STRING, None, LOW, "", "own", APPLIED,
      "A Kafka release, such as 3.6, whose APIs and features clients get. Set by `--kafka-version`."),
+    ("controlled.shutdown.timeout.ms", INT, "120000", LOW, "0..", "own", SINGLE_NODE,
+     "How long a stopping broker keeps serving while it waits for the controller to move its leaderships."),
     ("compatibility.strict", BOOLEAN, "false", LOW, "", "own", APPLIED,
      "Whether clients get Kafka's waits and errors where Barnabas is more lenient. Set by `--strict`."),
     ("connections.parked.fetch", STRING, "complete", LOW, "in complete,mute", "own", APPLIED,

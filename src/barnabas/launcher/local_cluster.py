@@ -122,6 +122,7 @@ class LocalCluster(ExitStack):
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.bootstrap.servers": self.addresses[0],
             **_replication(brokers),
+            "controlled.shutdown.timeout.ms": overrides.get("broker.session.timeout.ms", 9000),
             **overrides,
         }
 

@@ -102,6 +102,7 @@ class ClusterMember:
             self.controller.image,
             node_id=settings.node_id,
             timeout_ms=settings.integer("request.timeout.ms"),
+            cluster_id=lambda: quorum.cluster_id,
         )
         self.controller.subscribe(self.peers.metadata_changed)
         self.replication: Replication | None = None
@@ -151,7 +152,7 @@ class ClusterMember:
         ids = plan.log_dirs.directory_ids
         observer.directory_id = ids.get(plan.log_dirs.metadata_dir) or next(iter(ids.values()))
         observer.start(plan.log_dirs.cluster_id if is_formatted else self._settings.cluster_id)
-        self._run_until(lambda: observer.is_caught_up)
+        self._run_until(lambda: observer.is_caught_up and observer.voters.is_checked)
         directories.check(plan, observer.image)
         has_all_records = self._admit(admission)
         epochs = {clean_marker_epoch(directory) for directory in logs.directories}

@@ -918,6 +918,7 @@ class KafkaCluster(KafkaBase):
             "inter.broker.listener.name": INTERNAL_LISTENER,
             "broker.heartbeat.interval.ms": 100,
             "replica.fetch.backoff.ms": 50,
+            "controlled.shutdown.timeout.ms": self._config.get("broker.session.timeout.ms", 9000),
         }
         ignored = self._start_brokers(root, cleanup, shared, self._wait_for_metadata)
         self._wait_for_metadata(*self._nodes)
