@@ -16,11 +16,11 @@ from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 from barnabas.server.broker import StartError
 from barnabas.sim.disk import MemoryDisk
 from harness.batches import build_batch
-from harness.cluster import topic_request
+from harness.cluster import CLUSTER_ID, topic_request
 from tests.cluster import requests
 from tests.cluster.history import ASSIGNMENT, PARTITIONS, TOPIC, History, Transaction
 from tests.cluster.simulated_producers import RETRIABLE, JavaProducer, LibrdkafkaProducer, RefusedError
-from tests.cluster.simulator import CLIENT, CONTROLLER, SESSION_MS, ClusterSimulator
+from tests.cluster.simulator import CLIENT, CONTROLLER, EVERY_CONTROLLER, SESSION_MS, ClusterSimulator
 
 FAULTS_PER_SEED = 6
 BUFFERED_MAX = 20
@@ -223,7 +223,7 @@ class Run:
     def restart(self, victim, kind, down_ms):
         self.has_crashed |= kind in ("kill", "power", "wipe")
         if kind == "stop":
-            assert self.world.stop(victim)
+            assert self.world.stop(victim), "a broker has exited with an error"
         else:
             self.world.kill(victim, power=kind != "kill")
         if kind == "wipe":
@@ -237,6 +237,23 @@ class Run:
         self.world.start(victim)
         if victim != CONTROLLER:
             assert not self.world.services(victim).logs.registry.misfits, f"a {kind} was taken for damage"
+
+    def election(self):
+        """Replace the controller and restart a broker under the new one, which then pauses or restarts."""
+        world = self.world
+        world.depose_controller()
+        self.restart(self.random.randint(1, 3), "stop", 0)
+        if self.random.random() < 0.5:
+            world.loops[CONTROLLER].paused_until_ms = world.now_ms + self.random.randrange(800, 3000)
+        else:
+            self.restart(CONTROLLER, "controller", self.random.randrange(1500))
+        world.send(self.random.randint(1, 3), topic_request(f"new-{world.now_ms}", [(1,)]))
+        world.run_for(self.random.randrange(2500))
+
+    def check_controllers_did_no_harm(self):
+        if (stranger := self.world.stranger) is not None:
+            assert not stranger.controller.image.topics, "the other cluster was changed"
+            assert not any(loop.is_stopping for loop in self.world.loops.values()), "a broker has exited"
 
     def mistake(self):
         """Kill every node and bring one back with the wrong data; undo that if a broker refuses to start."""
@@ -272,11 +289,22 @@ class Run:
         return bool(found.topics)
 
 
-def simulate(seed, *, mistakes=False):
+def simulate(seed, *, mistakes=False, wrong_controllers=False):
+    """Run one seed.
+
+    Args:
+        wrong_controllers: the brokers also know a deposed controller, and one of another cluster.
+    """
     with ClusterSimulator(
-        seed, metadata_log_max_record_bytes_between_snapshots=2000, metadata_max_retention_bytes=1
+        seed,
+        metadata_log_max_record_bytes_between_snapshots=2000,
+        metadata_max_retention_bytes=1,
+        **(EVERY_CONTROLLER if wrong_controllers else {}),
     ) as world:
         run = Run(world)
+        if wrong_controllers:
+            world.start_other_cluster(1)
+            world.cluster_ids |= dict.fromkeys((1, 2, 3), CLUSTER_ID)  # a new disk belongs to no cluster
         clients = run.transactional_producer(), run.pipelining_producer(), run.committer(), run.consumer()
         for client in (*clients, *map(run.idempotent_producer, range(PARTITIONS))):
             run.spawn(client)
@@ -284,8 +312,11 @@ def simulate(seed, *, mistakes=False):
         for number in range(FAULTS_PER_SEED):
             if mistakes and number % 2:
                 run.mistake()
+            elif wrong_controllers and number % 2:
+                run.election()
             else:
                 run.fault()
+            run.check_controllers_did_no_harm()
         run.is_over, world.loss, world.stalls = True, 0, 0
         world.run_for(2500)
         with suppress(TimeoutError):  # reported after what the checker finds
@@ -295,6 +326,7 @@ def simulate(seed, *, mistakes=False):
         run.history.check(
             {name: [world.log_bytes(n, *name) for n in (1, 2, 3)] for name in names}, run.has_offset
         )
+        run.check_controllers_did_no_harm()
         assert not run.clients, "a client is stuck"
         assert world.is_in_sync()
         return run.history

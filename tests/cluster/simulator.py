@@ -13,6 +13,7 @@ from functools import partial
 from types import SimpleNamespace
 from unittest import mock
 
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.recovery import Recovery
@@ -20,6 +21,7 @@ from barnabas.cluster.channel import Channel, Connector
 from barnabas.config.settings import load_settings
 from barnabas.handlers.controller.memory_connection import MemoryConnection
 from barnabas.net.listener_traffic import ListenerTraffic
+from barnabas.protocol import messages as m
 from barnabas.server.broker import Broker
 from barnabas.server.controller_node import ControllerNode
 from barnabas.sim.clock import ManualClock
@@ -31,6 +33,13 @@ from harness.cluster import CLUSTER_ID
 from tests.support.seeded_entropy import SeededEntropy
 
 CLIENT, CONTROLLER = 0, 101
+STRANGER, DEPOSED = 102, 103
+"""The ports of another cluster's controller, which has the same node id, and of a deposed controller."""
+OTHER_CLUSTER_ID = "anothercluster0000000w"
+EVERY_CONTROLLER = {
+    "controller_quorum_bootstrap_servers": ",".join(f"localhost:{n}" for n in (CONTROLLER, STRANGER, DEPOSED))
+}
+"""The setting with which brokers also try those two ports."""
 SESSION_MS, LAG_MS = 900, 1000
 
 SETTINGS = {
@@ -166,7 +175,7 @@ class Link:
 
     def __init__(self, loop, address, on_frame, on_lost, **_):
         self.on_frame, self.on_lost, self.is_closed = on_frame, on_lost, False
-        server = loop.world.loops.get(address[1])
+        server = loop.world.loops.get(loop.world.reused.get(address[1], address[1]))
         self.requests = None
         if server is None or not server.admits:
             loop.call_later(1, partial(self.receive, None))
@@ -204,7 +213,7 @@ class Served(MemoryConnection):
     def __init__(self, loop, responses):
         super().__init__("simulated", None)
         self.loop, self.responses, self.traffic = loop, responses, loop.traffic
-        self.listener_name = "CONTROLLER" if loop.node_id == CONTROLLER else "PLAINTEXT"
+        self.listener_name = "CONTROLLER" if loop.node_id >= CONTROLLER else "PLAINTEXT"
         self.requests_in_flight, self.frames, self.api_key = 0, deque(), None
 
     def receive(self, frame):
@@ -266,6 +275,8 @@ class SimulatedCluster(Cluster):
         """Do nothing: no request is in flight, and retries take no real time."""
 
     def _connect(self, _host, port):
+        port = self.world.reused.get(port, port)
+
         def request(_api_key, message, _extra_wait_s=0):
             if (response := self.world.ask(port, message)) is None:
                 raise ConnectionLostError(f"no response from broker {port}")
@@ -288,6 +299,8 @@ class ClusterSimulator(ExitStack):
     Attributes:
         loss, stalls: the chance of each message to be lost, and to be delayed by up to a second.
         holds: (source, target, API key) -> whether such messages are stuck for now.
+        reused: port -> the port of the node that new connections reach instead.
+        cluster_ids: port -> the CLUSTER_ID with which a node starts on an empty disk.
     """
 
     def __init__(self, seed=0, **overrides):
@@ -297,7 +310,9 @@ class ClusterSimulator(ExitStack):
         self.loss = self.stalls = 0
         self.loops, self.brokers, self.disks, self.holds = {}, {}, {}, []
         self.client = Loop(self, CLIENT, TimerWheel(0))
-        self.controller = None
+        self.controller = self.stranger = None
+        self.reused = {}
+        self.cluster_ids = {CONTROLLER: CLUSTER_ID, STRANGER: OTHER_CLUSTER_ID}
 
     def __enter__(self):
         with ExitStack() as patches:
@@ -341,25 +356,64 @@ class ClusterSimulator(ExitStack):
         return self.clock
 
     def start(self, node_id, **overrides):
-        role, listener = ("controller", "CONTROLLER") if node_id == CONTROLLER else ("broker", "PLAINTEXT")
+        is_controller = node_id >= CONTROLLER
+        role, listener = ("controller", "CONTROLLER") if is_controller else ("broker", "PLAINTEXT")
         own = {"node.id": node_id, "process.roles": role, "listeners": f"{listener}://localhost:{node_id}"}
         own |= {"broker.rack": f"rack-{node_id}"} | {k.replace("_", "."): v for k, v in overrides.items()}
         disk = self.disks.setdefault(node_id, MemoryDisk(self.clock))
+        cluster_id = self.cluster_ids.get(node_id)
         settings = load_settings(
             overrides=[f"{name}={value}" for name, value in (self.settings | own).items()],
-            environ={"CLUSTER_ID": CLUSTER_ID} if node_id == CONTROLLER and not disk.exists("/data") else {},
+            environ={"CLUSTER_ID": cluster_id} if cluster_id and not disk.exists("/data") else {},
         )
         parts = {"clock": self.clock_of(node_id), "disk": disk, "entropy": SeededEntropy(self.random)}
-        if node_id == CONTROLLER:
+        if is_controller:
             loop = Loop(self, node_id, TimerWheel(self.now_ms))
-            self.controller = ControllerNode(settings, wheel=loop.timers, **parts)
-            self.controller.start()
-            loop.handler = self.controller.dispatcher
+            node = ControllerNode(settings, wheel=loop.timers, **parts)
+            if node_id == STRANGER:
+                self.stranger = node
+            else:
+                self.controller = node
+            node.start()
+            loop.handler = node.dispatcher
             return
         with mock.patch("barnabas.server.broker.Reactor", partial(Loop, self, node_id)):
             broker = Broker(settings, **parts)
         broker.start()
         self.brokers[node_id] = broker
+
+    def start_other_cluster(self, *broker_ids):
+        """Start another cluster with the same node ids. Its broker 1 has the port 11, and so on."""
+        own = {
+            "controller.quorum.voters": f"{CONTROLLER}@localhost:{STRANGER}",
+            "controller.quorum.bootstrap.servers": "",
+        }
+        self.start(STRANGER, **own, **{"node.id": CONTROLLER})
+        for broker_id in broker_ids:
+            self.start(10 + broker_id, **own, **{"node.id": broker_id})
+
+    def depose_controller(self, *, claims_to_lead=False):
+        """Elect a new controller. The old one can commit nothing, but responds at DEPOSED from its old state.
+
+        Args:
+            claims_to_lead: the old one also goes on serving fetches in its own epoch.
+        """
+        old, disk = self.controller, self.backup(CONTROLLER)
+        for port in {CONTROLLER, DEPOSED}.intersection(self.loops):
+            self.loops[port].close()
+        Loop(self, DEPOSED, TimerWheel(self.now_ms)).handler = old.dispatcher
+        old.controller.commit = mock.Mock(side_effect=ApiError(ErrorCode.NOT_CONTROLLER))
+        read, epoch = old.services.feed.read, old.controller.log.epoch
+
+        def read_after_resigning(replica_id, wanted):
+            if wanted.current_leader_epoch > epoch:
+                return read(replica_id, wanted)
+            return m.FetchResponsePartitionData(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+        if not claims_to_lead:
+            old.services.feed.read = read_after_resigning
+        self.disks[CONTROLLER] = disk
+        self.start(CONTROLLER)
 
     def stop(self, node_id):
         """Shut a broker down; return whether that was clean."""

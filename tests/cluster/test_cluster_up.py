@@ -16,9 +16,10 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.kafka_controller import controller_command, pinned_jars
-from barnabas.launcher.local_cluster import HOST, LocalCluster
+from barnabas.launcher.local_cluster import EMBEDDED_CONTROLLER, HOST, LocalCluster
 from barnabas.launcher.maven import CENTRAL, Repository, central_repository
 from barnabas.system import features
+from barnabas.testing import KafkaCluster
 from harness import toolchain
 from harness.confinement import Confinement
 from harness.kafka import alive
@@ -147,3 +148,20 @@ def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(ho
     with cluster_up(environment, *arguments) as servers:
         read = CliRunner().invoke(root, ["consume", "t", "--from-beginning", "--exit-at-end", "-b", servers])
         assert read.stdout == "kept\n"
+
+
+@pytest.mark.extended
+def test_brokers_whose_controller_has_died_stop_cleanly_after_one_session(tmp_path):
+    with LocalCluster() as cluster:
+        cluster.start(tmp_path, EMBEDDED_CONTROLLER, 1, 0, {"broker.session.timeout.ms": "3000"})
+        controller, broker = cluster.nodes
+        controller.process.kill()
+    assert broker.process.returncode == 0, "it was killed while it waited for the controller"
+
+
+@pytest.mark.extended
+def test_a_test_clusters_broker_waits_one_session_for_a_dead_controller():
+    with KafkaCluster(1, config={"broker.session.timeout.ms": 3000}) as cluster:
+        cluster._controller._end()
+        cluster.brokers[0]._end(cleanly=True)  # raises if the process is still there after 30 s
+        assert "stopping anyway" in cluster.brokers[0].log

@@ -8,14 +8,17 @@ from barnabas.base.errors import ErrorCode
 from barnabas.cluster.metadata_observer import MetadataObserver
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.settings import load_settings
-from barnabas.metadata.batches import build_data_batches
+from barnabas.metadata.batches import build_control_batch, build_data_batches
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages as m
+from barnabas.protocol.control_records import ControlType
 from barnabas.sim.clock import ManualClock
+
+OWN_ID = load_settings().node_id
 
 
 class Script:
-    def __init__(self):
+    def __init__(self, *registered):
         connector = mock.Mock(call_later=lambda _, call: call())
         quorum = Quorum(connector, ManualClock(), [("a", 1), ("b", 1)], node_id=1, timeout_ms=1)
         quorum.channel = mock.Mock()
@@ -23,8 +26,8 @@ class Script:
         self.observer = MetadataObserver(
             quorum, load_settings(), publish=mock.Mock(), fail=self.failures.append
         )
-        self.observer.start(None)
-        self.respond(m.DescribeClusterResponse(cluster_id="c"))
+        self.observer.start("c")
+        self.respond(m.DescribeClusterResponse(cluster_id="c", brokers=list(registered)))
 
     def respond(self, response):
         """Deliver a response; return the next request's host, leader epoch, offset and last fetched epoch."""
@@ -37,6 +40,23 @@ class Script:
         topic = m.FetchResponseFetchableTopicResponse(partitions=[m.FetchResponsePartitionData(**fields)])
         return self.respond(m.FetchResponse(responses=[topic], node_endpoints=list(nodes)))
 
+    def catch_up(self, *batches, uncommitted=0):
+        """Deliver a log with a feature level at offset 0, and then these batches of one record each."""
+        level = VersionedRecord(m.FeatureLevelRecord(name="metadata.version", feature_level=20))
+        first = build_data_batches([level], base_offset=0, epoch=0, timestamp=0)
+        self.fetched(records=b"".join([*first, *batches]), high_watermark=1 + len(batches) - uncommitted)
+
+    def replica_ids(self):
+        """Return the replica id of each Fetch so far."""
+        sent = (call.args[1] for call in self.send.call_args_list)
+        return [one.replica_state.replica_id for one in sent if isinstance(one, m.FetchRequest)]
+
+    def respond_about_voters(self, response):
+        (call,) = (
+            one for one in self.send.call_args_list if isinstance(one.args[1], m.DescribeQuorumRequest)
+        )
+        call.args[2](response)
+
 
 @pytest.fixture
 def script():
@@ -46,6 +66,19 @@ def script():
 def topic(name, offset, epoch):
     record = VersionedRecord(m.TopicRecord(name=name, topic_id=name.encode().ljust(16)))
     return build_data_batches([record], base_offset=offset, epoch=epoch, timestamp=0)[0]
+
+
+def voters(offset, *node_ids):
+    record = m.VotersRecord(voters=[m.VotersRecordVoter(voter_id=one) for one in node_ids])
+    return build_control_batch([(ControlType.KRAFT_VOTERS, record)], base_offset=offset, epoch=0, timestamp=0)
+
+
+def redirect(script, host, epoch):
+    return script.fetched(
+        [m.FetchResponseNodeEndpoint(node_id=7, host=host, port=1)],
+        error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER,
+        current_leader=m.FetchResponseLeaderIdAndEpoch(leader_id=7, leader_epoch=epoch),
+    )
 
 
 def test_only_committed_records_reach_the_image(script):
@@ -61,15 +94,62 @@ def test_only_committed_records_reach_the_image(script):
 
 def test_the_observer_tries_the_next_controller_and_follows_its_leader_hint(script):
     assert script.respond(None) == ("b", 0, 0, 0)
-    assert script.fetched(
-        [m.FetchResponseNodeEndpoint(node_id=7, host="c", port=1)],
-        error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER,
-        current_leader=m.FetchResponseLeaderIdAndEpoch(leader_id=7, leader_epoch=4),
-    ) == ("c", 4, 0, 0)
+    assert redirect(script, "c", 4) == ("c", 4, 0, 0)
+
+
+def test_the_observer_follows_a_controller_that_leads_at_a_new_address(script):
+    redirect(script, "c", 4)
+    script.respond(None)
+    assert redirect(script, "moved", 5) == ("moved", 5, 0, 0)
+
+
+def test_a_brokers_listener_that_returns_no_partition_is_skipped(script):
+    assert (script.respond(m.FetchResponse()), script.failures) == (("b", 0, 0, 0), [])
+
+
+def test_a_former_voter_uses_its_id_once_it_has_seen_its_removal():
+    script = Script(m.DescribeClusterResponseDescribeClusterBroker(broker_id=OWN_ID, host="a", port=1))
+    script.catch_up(voters(1, OWN_ID, 7), voters(2, 7))
+    assert (script.replica_ids(), script.failures) == ([-1, OWN_ID], [])
+
+
+@pytest.mark.parametrize(
+    ("batches", "uncommitted"),
+    [
+        ([voters(1, 7), voters(2, 7, OWN_ID)], 0),
+        ([voters(1, 7), voters(2, 7, OWN_ID)], 1),
+        ([voters(1, 7, OWN_ID), voters(2, 7)], 1),
+    ],
+    ids=["committed", "being added", "being removed"],
+)
+def test_a_current_voters_id_is_refused_and_never_sent(script, batches, uncommitted):
+    script.catch_up(*batches, uncommitted=uncommitted)
+    assert script.failures == [f"duplicate node id: {OWN_ID} is a controller; set another node.id"]
+    assert script.replica_ids() == [-1]
+
+
+@pytest.mark.parametrize(("voter_id", "replica_ids"), [(7, [-1, -1, OWN_ID]), (OWN_ID, [-1, -1])])
+def test_a_static_quorum_is_asked_for_its_voters(script, voter_id, replica_ids):
+    script.catch_up()
+    state = m.DescribeQuorumResponsePartitionData(
+        current_voters=[m.DescribeQuorumResponseReplicaState(replica_id=voter_id)]
+    )
+    script.respond_about_voters(
+        m.DescribeQuorumResponse(topics=[m.DescribeQuorumResponseTopicData(partitions=[state])])
+    )
+    script.fetched(high_watermark=1)
+    assert (script.replica_ids(), bool(script.failures)) == (replica_ids, voter_id == OWN_ID)
+
+
+def test_a_broker_that_may_not_list_the_voters_joins_without_sending_its_id(script):
+    script.catch_up()
+    script.respond_about_voters(m.DescribeQuorumResponse(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED))
+    script.fetched(high_watermark=1)
+    assert (script.replica_ids(), script.observer.voters.is_checked) == ([-1, -1, -1], True)
 
 
 def test_only_one_fetch_under_the_brokers_replica_id_is_in_flight(script):
-    script.catch_up(voters(7))
+    script.catch_up(voters(1, 7))
     script.observer.when_current(mock.Mock())
     in_flight = [call.args[1] for call in script.send.call_args_list[-2:]]
     assert [request.replica_state.replica_id for request in in_flight] == [load_settings().node_id, -1]

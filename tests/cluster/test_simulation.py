@@ -5,10 +5,12 @@ from unittest import mock
 
 import pytest
 
+from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.replication import Replication
 from barnabas.coordinator.runtime.appender import Appender
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_set import ReplicaSet
+from barnabas.server.broker import StartError
 from tests.cluster.history import ViolationError
 from tests.cluster.simulated_producers import RefusedError
 from tests.cluster.simulated_run import simulate
@@ -31,6 +33,20 @@ def test_nothing_acknowledged_is_lost(seed):
 @pytest.mark.parametrize("seed", seeds(5, 60, 300))
 def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
     assert simulate(seed, mistakes=True).acknowledged
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("seed", seeds(5, 60, 300))
+def test_a_deposed_controller_and_one_of_another_cluster_do_no_harm(seed):
+    assert simulate(seed, wrong_controllers=True).acknowledged
+
+
+@pytest.mark.extended
+def test_the_simulation_notices_if_brokers_trust_any_controller(monkeypatch):
+    monkeypatch.setattr(Quorum, "_confirm_leader", lambda *_: (request for request in ()))
+    harm = r"the other cluster was changed|a broker has exited|broker \d was unregistered"
+    with pytest.raises((AssertionError, StartError), match=harm):
+        simulate(0, wrong_controllers=True)
 
 
 @pytest.mark.extended

@@ -106,6 +106,7 @@ class MetadataObserver:
         self._download: _Download | None = None
         self._last_leader: tuple[Address, int] | None = None  # its own address, and its epoch
         self._wrong_addresses: set[Address] = set()
+        self._offered_ids: dict[Address, str] = {}
         self._progress_ms = -math.inf
         self._waiting: dict[Callable[[], None], int] = {}
 
@@ -225,10 +226,33 @@ class MetadataObserver:
         if not response.error_code and self.cluster_id not in (None, response.cluster_id):
             self._other_cluster(response.cluster_id, again)
             return
+        if self.cluster_id is None and (unasked := self._compare_cluster_ids(response.cluster_id)):
+            self._quorum.switch_to(unasked[0])
+            again()
+            return
         for node in response.brokers:
             self._quorum.voters.setdefault(node.broker_id, (node.host, node.port))
         self.cluster_id = self.cluster_id or response.cluster_id
         self._fetch()
+
+    def _compare_cluster_ids(self, their_id: str) -> list[Address]:
+        """Note an id that a new broker could adopt, and return the addresses that have not been tried.
+
+        Raises:
+            MetadataError: another address has reported another id.
+        """
+        self._offered_ids[self._quorum.address] = their_id
+        if len(set(self._offered_ids.values())) > 1:
+            found = ", ".join(f"{address_text(*at)} has {one}" for at, one in self._offered_ids.items())
+            raise MetadataError(
+                f"the controllers belong to different clusters ({found}); correct their addresses, "
+                "or set CLUSTER_ID"
+            )
+        return [
+            address
+            for address in self._quorum.known_addresses()
+            if address not in self._offered_ids and address_text(*address) not in self.failures
+        ]
 
     def _name_other_cluster(self, response: m.DescribeClusterResponse) -> None:
         """Report a controller that has refused this broker's cluster id, with its own id if it gives that."""
