@@ -26,6 +26,7 @@ from harness.waiting import poll
 BARNABAS, KAFKA = "barnabas", "kafka"
 CLUSTER_ID = "harnesscluster0000000w"
 FIRST_CONTROLLER_ID = 101
+QUORUM_BOOTSTRAP = "controller.quorum.bootstrap.servers"
 TIMEOUT_S = 180
 
 QUICK = {
@@ -74,6 +75,8 @@ class Node:
         self.data_dir = directory / "data"
         self.log_path = directory / "node.log"
         self.properties = {"node.id": str(node_id), "log.dirs": str(self.data_dir)}
+        self.cluster_id = CLUSTER_ID
+        self.format_options: list[str] = []  # for Apache Kafka's storage tool, if the directory is empty
         self.prefix: list[str] = []
         self.program = [sys.executable, "-m", "barnabas"]
         self.jvm_flags = ["-Xmx512m", *toolchain.JVM_FLAGS]
@@ -99,7 +102,8 @@ class Node:
             command += ["serve", "--config", str(path), *["--testing"] * is_controller]
         else:
             if not (self.data_dir / "meta.properties").exists():
-                done = shared_tools().run(STORAGE, "format", "-t", CLUSTER_ID, "-c", str(path))
+                options = "-t", self.cluster_id, "-c", str(path), *self.format_options
+                done = shared_tools().run(STORAGE, "format", *options)
                 assert done.status == 0, done.out + done.err
             logging = "defaultLogLevel=warn", "showDateTime=true", "log.kafka.server.KafkaRaftServer=info"
             command = [
@@ -110,12 +114,13 @@ class Node:
             command += ["-cp", toolchain.kafka_classpath(), "kafka.Kafka", str(path)]
         with self.log_path.open("ab") as log:
             self._log_start = log.tell()
-            environment = os.environ | ({"CLUSTER_ID": CLUSTER_ID} if is_controller else {})
+            environment = os.environ | ({"CLUSTER_ID": self.cluster_id} if is_controller else {})
             self.process = subprocess.Popen(
                 self.prefix + command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
             )
 
-    def _current_log(self) -> bytes:
+    def current_log(self) -> bytes:
+        """Return what the node has logged since its last launch."""
         with self.log_path.open("rb") as log:
             log.seek(self._log_start)
             return log.read()
@@ -125,7 +130,7 @@ class Node:
         process = self.process
         assert process is not None, "not running"
         eventually(
-            lambda: process.poll() is not None or _READY[self.kind] in self._current_log(),
+            lambda: process.poll() is not None or _READY[self.kind] in self.current_log(),
             f"node {self.node_id} to start",
         )
         return process.poll() is None
@@ -141,7 +146,7 @@ class Node:
         self.process = None
         reasons = re.findall(
             r"(?:^barnabas|shutting down): (.+)",
-            self._current_log().decode(errors="replace"),
+            self.current_log().decode(errors="replace"),
             re.MULTILINE,
         )
         assert process.returncode == 1, f"exit status {process.returncode}:\n{self.log_tail()}"
@@ -209,6 +214,7 @@ class Cluster:
     Args:
         brokers, controllers: BARNABAS or KAFKA for each node.
         namespaces: gives each node a network of its own.
+        is_dynamic: the controllers, all KAFKA, form a dynamic quorum (KIP-853), and no node lists the voters.
     """
 
     def __init__(
@@ -220,15 +226,23 @@ class Cluster:
         overrides: Mapping[str, str] | None = None,
         defaults: Mapping[str, str] = QUICK,
         namespaces: Namespaces | None = None,
+        is_dynamic: bool = False,
+        cluster_id: str = CLUSTER_ID,
     ) -> None:
         self.namespaces = namespaces
+        self.cluster_id = cluster_id
         self.directory = directory
         self._cleanup = ExitStack()
         self._shared = {**defaults, "controller.listener.names": "CONTROLLER", **(overrides or {})}
         self.controllers = [self._node(kind, n) for n, kind in enumerate(controllers, FIRST_CONTROLLER_ID)]
-        self._shared["controller.quorum.voters"] = ",".join(
-            f"{c.node_id}@{c.bootstrap}" for c in self.controllers
-        )
+        voters = [f"{node.node_id}@{node.bootstrap}" for node in self.controllers]
+        if is_dynamic:
+            self._shared[QUORUM_BOOTSTRAP] = self.quorum_bootstrap
+            with_directories = ",".join(f"{voter}:initialdirectory{n:05}w" for n, voter in enumerate(voters))
+            for node in self.controllers:
+                node.format_options = ["--initial-controllers", with_directories]
+        else:
+            self._shared["controller.quorum.voters"] = ",".join(voters)
         for node in self.controllers:
             node.properties |= {"process.roles": "controller", "listeners": f"CONTROLLER://{node.bootstrap}"}
             node.properties |= self._shared
@@ -247,6 +261,7 @@ class Cluster:
         else:
             node = Node(kind, node_id, directory, self.namespaces.add(node_id), 9092)
             node.prefix = self.namespaces.prefix(node_id)
+        node.cluster_id = self.cluster_id
         self._cleanup.callback(node.kill)
         return node
 
@@ -264,6 +279,16 @@ class Cluster:
     @property
     def bootstrap(self) -> str:
         return ",".join(node.bootstrap for node in self.brokers.values())
+
+    @property
+    def quorum_bootstrap(self) -> str:
+        return ",".join(node.bootstrap for node in self.controllers)
+
+    def move_controller(self, node: Node) -> None:
+        """Give a stopped controller a new loopback port. The settings of other nodes keep the old one."""
+        node.port = self.reserve_port()
+        node.bootstrap = f"{node.host}:{node.port}"
+        node.properties["listeners"] = f"CONTROLLER://{node.bootstrap}"
 
     @property
     def live(self) -> list[Node]:

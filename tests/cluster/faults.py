@@ -106,12 +106,10 @@ class Faults:
             time.sleep(duration_s)
 
     def _active_controller(self):
-        topic = m.DescribeQuorumRequestTopicData(
-            topic_name="__cluster_metadata", partitions=[m.DescribeQuorumRequestPartitionData()]
+        found = describe_quorum(self.cluster.live[0])
+        return found and next(
+            (one for one in self.cluster.controllers if one.node_id == found.leader_id), None
         )
-        found = requests.result(self.cluster.live[0].ask(m.DescribeQuorumRequest(topics=[topic])))
-        active = (one for one in self.cluster.controllers if one.node_id == found.leader_id)
-        return not found.error_code and next(active, None)
 
     # Lost records
 
@@ -348,6 +346,15 @@ class Faults:
     @staticmethod
     def _insist(find_node, request):
         eventually(lambda: not requests.result(find_node().ask(request)).error_code, type(request).__name__)
+
+
+def describe_quorum(broker):
+    """Return the leader and the voters of the metadata log as a broker reports them, or None on an error."""
+    topic = m.DescribeQuorumRequestTopicData(
+        topic_name="__cluster_metadata", partitions=[m.DescribeQuorumRequestPartitionData()]
+    )
+    found = requests.result(broker.ask(m.DescribeQuorumRequest(topics=[topic])))
+    return None if found.error_code else found
 
 
 def _kill(*nodes):

@@ -5,13 +5,17 @@ import random
 import shutil
 import time
 from collections import Counter
+from itertools import product
 
 import pytest
 
 from barnabas.protocol import messages as m
+from harness.certificates import Certificates
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.namespaces import Namespaces
+from harness.security import AUTHORIZER, sasl_listener
 from tests.cluster.faults import Faults
+from tests.cluster.quorum_faults import KINDS, MOMENTS, QuorumFaults
 from tests.cluster.workload import Workload, tiered_storage
 from tests.fast_path.paths import counts_of_brokers, is_taken
 
@@ -146,6 +150,54 @@ def test_guarantees_hold_when_partitions_need_recovery_after_power_failures(tmp_
             workload.wait_for_progress(of_all=True)
             faults.inject(kind, 1, 0)
     assert faults.recoveries
+
+
+def secured_controllers(directory):
+    """Return the settings for TLS, SASL and an authorizer on the controllers' listener."""
+    certificates = Certificates(directory)
+    return {
+        **AUTHORIZER,
+        **certificates.broker_overrides(),
+        **sasl_listener("CONTROLLER"),
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL",
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "ssl.keystore.location": str(certificates.client_pkcs8),
+        "ssl.endpoint.identification.algorithm": "",
+    }
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("protocol", ["plaintext", "sasl_ssl"])
+def test_brokers_follow_a_dynamic_quorum_through_failures_of_the_active_controller(tmp_path, protocol):
+    overrides, series = settings(tmp_path, OURS), list(product(KINDS, MOMENTS))
+    if protocol == "sasl_ssl":
+        overrides |= secured_controllers(tmp_path)
+        series = [
+            ("move", "controlled_shutdown"),
+            ("pause", "reassignment"),
+            ("replace", "normal_operation"),
+            ("kill", "controlled_shutdown"),
+        ]
+    chance, began = random.Random(19), time.monotonic()
+    with (
+        Cluster(tmp_path, OURS, [KAFKA] * 3, overrides=overrides, is_dynamic=True) as cluster,
+        Workload(cluster) as workload,
+    ):
+        faults = QuorumFaults(cluster)
+        workload.wait_for_progress(of_all=True)
+        for kind, moment in series:
+            broker = chance.choice(cluster.live)
+            print(f"{time.strftime('%X')} {kind} during {moment}, broker {broker.node_id}", flush=True)
+            faults.inject(kind, moment, broker)
+            cluster.wait_in_sync()
+            cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
+            workload.wait_for_progress()
+        workload.wait_for_progress(of_all=True)
+    print(f"{len(series)} faults in {time.monotonic() - began:.0f} s")
+    print("seconds to follow each election:", [round(one, 1) for one in faults.follow_times_s])
+    print("acknowledged records:", {name: len(records) for name, records in workload.written.items()})
+    print(f"client errors: {Counter(map(str, workload.errors))}")
 
 
 @pytest.mark.exhaustive
