@@ -42,6 +42,8 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     problems += [
         f"listener {name}: {text}" for name, tls in local.tls.items() for text in tls.problems(now_ms)
     ]
+    if services.timeline.hold is not None:
+        problems.append(str(services.timeline.hold))
     damaged = sorted((services.logs.registry.problems | services.logs.registry.damaged()).items())
     return {
         # One damaged partition must not make a load balancer withhold all the others.

@@ -10,6 +10,9 @@ slept. (On Windows both clocks count a sleep.) There are two rules.
 A clock that is ahead at startup shows no step. In a cluster, its lead over the controller's clock counts as
 one: see `Timeline.note_lead`.
 
+After a restore, the right clock can be a surprise too. `Timeline.hold` then suspends the expiry of records
+and committed offsets. It does not change `expiry_ms`, because transactions and tokens must still time out.
+
 Timestamps that are stored or sent, and the validity of credentials, follow the wall clock.
 """
 
@@ -17,8 +20,8 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from typing import Final
 
 from barnabas.base.clock import Clock
@@ -36,6 +39,45 @@ LEAD_MS_MIN: Final = 60_000
 
 _LOGGED_STEP_MS_MIN: Final = 60_000
 _PERIODS_MAX: Final = 100
+_TOPICS_SHOWN_MAX: Final = 100
+
+
+@dataclass(slots=True, kw_only=True)
+class ExpiryHold:
+    """A suspension of retention, compaction and the expiry of committed offsets.
+
+    Attributes:
+        until_ms: the wall time at which it ends.
+        files: deleting them ends it sooner.
+    """
+
+    until_ms: int = 0
+    files: list[str] = field(default_factory=list)
+    _at_risk: set[tuple[str, int, str]] = field(default_factory=set)
+
+    @property
+    def has_topics_at_risk(self) -> bool:
+        return bool(self._at_risk)
+
+    def note(self, topic: str, partition: int, cause: str, *, is_at_risk: bool) -> None:
+        """Record whether a cause, such as "compaction", will remove a partition's records after the hold."""
+        if is_at_risk:
+            self._at_risk.add((topic, partition, cause))
+        else:
+            self._at_risk.discard((topic, partition, cause))
+
+    def forget_unless(self, applies: Callable[[str, int, str], bool]) -> None:
+        """Keep only the notes for which `applies(topic, partition, cause)` is true."""
+        self._at_risk = {one for one in self._at_risk if applies(*one)}
+
+    def __str__(self) -> str:
+        names = sorted({f"{topic} ({cause})" for topic, _, cause in self._at_risk})
+        if len(names) > _TOPICS_SHOWN_MAX:
+            names[_TOPICS_SHOWN_MAX:] = [f"and {len(names) - _TOPICS_SHOWN_MAX} more"]
+        text = f"expiry is on hold until {utc_text(self.until_ms)}, so the logs only grow"
+        if names:
+            text += f"; these topics will then lose records: {', '.join(names)}"
+        return f"{text}; to end the hold now, delete {' and '.join(self.files)}"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,7 +98,11 @@ class _Period:
 
 
 class Timeline:
-    """A `Clock` that remembers the steps of one run. Call `check` every CHECK_INTERVAL_MS."""
+    """A `Clock` that remembers the steps of one run. Call `check` every CHECK_INTERVAL_MS.
+
+    Attributes:
+        hold: while it is set, no record and no committed offset expires.
+    """
 
     def __init__(self, clock: Clock) -> None:
         # Bound methods, so that reading the time costs no further call.
@@ -64,6 +110,7 @@ class Timeline:
         self.monotonic_us = clock.monotonic_us
         self._checked_ms, self._to_wall_ms = self._read()
         self.began_ms = self._checked_ms
+        self.hold: ExpiryHold | None = None
         self._periods = [_Period(began_ms=self._checked_ms, stepped_ms=0)]
         self._checking = threading.Lock()  # logs are recovered on worker threads
 

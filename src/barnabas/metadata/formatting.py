@@ -31,6 +31,7 @@ from barnabas.metadata.snapshots import (
 from barnabas.protocol import messages
 from barnabas.storage.backup_marks import incomplete_reason, is_replaced_folder, read_mark
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
+from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
@@ -42,7 +43,7 @@ PLACEHOLDERS: Final = frozenset(
 )
 """What file systems, version control and file managers leave in a folder that its user considers empty."""
 
-_IGNORED_FILES: Final = PLACEHOLDERS | {".lock", META_PROPERTIES + ".tmp", FULL_MARKER}
+_IGNORED_FILES: Final = PLACEHOLDERS | {".lock", META_PROPERTIES + ".tmp", FULL_MARKER, HOLD_FILE}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,7 +159,8 @@ def inspect_log_dirs(
     if holds_metadata and existing is not None and metadata_dir not in known:
         raise MetadataError(
             f"{metadata_dir} holds no metadata, but other log.dirs belong to cluster {existing}; "
-            "metadata.log.dir, or the order of log.dirs, was changed"
+            "metadata.log.dir, or the order of log.dirs, was changed; after restoring a merged backup, "
+            "remove metadata.log.dir"
         )
     for path in paths:
         if path not in known:
@@ -171,7 +173,8 @@ def inspect_log_dirs(
     if holds_metadata and existing is not None and not _has_metadata(disk, metadata_dir):
         raise MetadataError(
             f"{metadata_dir} is formatted, but its metadata is missing: neither {DIRECTORY_NAME} nor "
-            f"{BOOTSTRAP_CHECKPOINT} is there; restore them from a copy, or start on an empty directory"
+            f"{BOOTSTRAP_CHECKPOINT} is there; if metadata.log.dir was removed from the settings, put it back"
+            "; otherwise restore them from a copy, or start on an empty directory"
             "; the directory of a broker in a cluster needs process.roles=broker"
         )
     return LogDirsPlan(

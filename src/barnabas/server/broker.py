@@ -52,6 +52,7 @@ from barnabas.server.coordinators import Coordinators
 from barnabas.server.directory_failures import DirectoryFailures
 from barnabas.server.disk_space import DiskSpace
 from barnabas.server.dynamic_configs import DynamicConfigs
+from barnabas.server.expiry_hold import ExpiryHoldWatch
 from barnabas.server.log_cleaning import LogCleaning
 from barnabas.server.log_moves import LogMoves
 from barnabas.server.security import NodeSecurity
@@ -163,6 +164,7 @@ class Broker:
         self._tiering: Tiering | None = None
         self._failures: DirectoryFailures
         self._space: DiskSpace
+        self._expiry_hold: ExpiryHoldWatch
         self.coordinators: Coordinators | None = None
 
     def _make_cold_reads(self) -> ColdReads | None:
@@ -289,6 +291,8 @@ class Broker:
             run_blocking=self._threads.run_housekeeping,
             call_later=self._reactor.call_later,
         )
+        roots = list(dict.fromkeys(filter(None, [metadata_dir, *log_dirs])))
+        self._expiry_hold = ExpiryHoldWatch(roots, self._logs, disk=self._disk, clock=self._clock)
         self._space.before_startup()
         if self._cluster is None:
             self._logs.lock_directories()
@@ -318,6 +322,7 @@ class Broker:
                 self._controller = controller = self._load_controller(controller, metadata_dir, node)
                 directories.check(plan, controller.image)
                 self._log_configs = LogConfigs(controller.broker_configs)
+                self._expiry_hold.check()
                 self._logs.free_full_directories()
             directories.prepare(plan)
             deleted_topic_ids = self._start_controller(controller)
@@ -334,6 +339,7 @@ class Broker:
         formatted = plan.log_dirs
         self._log_configs = LogConfigs(self._controller.broker_configs)
         self._logs.start(progress)
+        self._expiry_hold.check()
         # Only now, so that a clean shutdown marker never belongs to an older run than the lock file.
         directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
         self._host(formatted, deleted_topic_ids)
@@ -658,6 +664,8 @@ class Broker:
             self._moves.report_directories(self._cluster.replication.metadata_changed(delta))
         self._dynamic.changed(delta, self._reactor.call_soon)
         self._space.metadata_changed(delta)
+        if delta.configs_changed:
+            self._expiry_hold.survey()
         if self._tiering is not None:
             self._tiering.metadata_changed(delta)
         if delta.partitions_changed:
@@ -683,6 +691,8 @@ class Broker:
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
         self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
         self._every(CHECK_INTERVAL_MS, self._clock.check)
+        self._every(CHECK_INTERVAL_MS, self._expiry_hold.check)
+        self._expiry_hold.survey()
         self._every(WATCH_INTERVAL_MS, self._watch_transfers)
         self._space.start(self._replicas.partitions)
         self._logs.steps = self._steps

@@ -12,7 +12,7 @@ import logging
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
 
@@ -54,6 +54,10 @@ class RetentionRules:
     def at_present(cls, clock: Timeline, *, trusts_future: bool) -> "RetentionRules":
         return cls(now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=clock)
 
+    def at(self, now_ms: int) -> "RetentionRules":
+        """Return the rules that will apply at a later wall time."""
+        return replace(self, now_ms=now_ms, timeline=None)
+
     def age_ms(self, timestamp_ms: int) -> int:
         now_ms = self.timeline.expiry_ms(timestamp_ms) if self.timeline else self.now_ms
         return now_ms - timestamp_ms
@@ -64,7 +68,7 @@ def delete_expired(
 ) -> int:
     """Delete the segments that are expired or before the log start offset, and return how many.
 
-    For a tiered log, expiry is only requested from the remote tier.
+    For a tiered log, expiry is only requested from the remote tier. During a hold it is only noted.
 
     Args:
         high_watermark: nothing at or above it is deleted.
@@ -73,10 +77,15 @@ def delete_expired(
     Raises:
         ApiError: KAFKA_STORAGE_ERROR.
     """
-    dropped = 0
+    dropped, hold = 0, rules.timeline.hold if rules.timeline else None
     # The oldest records expire first, and tiered storage expires those that are only remote.
     applies = retained.config.delete and retained.log_start_offset == retained.local_log_start_offset
-    if applies and retained.remote is not None:
+    if hold is not None:
+        later = rules.at(hold.until_ms)
+        finders = (expired_by_time, expired_by_size) if applies else ()
+        is_at_risk = any(find(retained, high_watermark, later, 1) for find in finders)
+        hold.note(retained.topic, retained.partition, "retention", is_at_risk=is_at_risk)
+    elif applies and retained.remote is not None:
         count = max(len(find(retained, high_watermark, rules)) for find in (expired_by_time, expired_by_size))
         if count == len(retained.segments):
             retained.roll()
@@ -94,7 +103,9 @@ def delete_expired(
                     sum(segment.size for segment in gone),
                 )  # fmt: skip
             dropped += len(gone)
-    return dropped + retained.delete_segments_before_start()
+    if left_over := retained.delete_segments_before_start():
+        log.info("%s: deleted %d segments before its log start offset", retained.name, left_over)
+    return dropped + left_over
 
 
 def expired_by_time(

@@ -126,6 +126,8 @@ class PartitionTask:
             return False
         try:
             history = yield from self._load()
+            if self._spares_local_records(history):
+                return False  # an upload would be below the manifest's log start offset
             if self.replica.is_leader and may_write:
                 if history.manifest.leader_epoch > self.replica.leader_epoch:
                     yield from self._sweep(history)
@@ -206,7 +208,10 @@ class PartitionTask:
             history = yield from self._call(
                 partial(History, manifest, list(epochs.entries), log.log_end_offset)
             )
-        log.advance_log_start(min(history.log_start(log.local_log_start_offset), self.replica.high_watermark))
+        start = history.log_start(log.local_log_start_offset)
+        if self._spares_local_records(history):
+            start = log.local_log_start_offset
+        log.advance_log_start(min(start, self.replica.high_watermark))
         if epochs.epoch_for(log.log_start_offset) < 0 <= history.epochs.epoch_for(log.log_start_offset):
             # Recovery has rebuilt the epoch checkpoint from the local batches alone.
             newer = [entry for entry in epochs.entries if entry.epoch > history.epochs.latest_epoch]
@@ -216,6 +221,15 @@ class PartitionTask:
         self.history = history
         self.wake()
         return history
+
+    def _spares_local_records(self, history: History) -> bool:
+        """Whether a hold keeps restored segments whose offsets have expired in the remote tier."""
+        log, hold = self.log, self.context.clock.hold
+        if hold is None:
+            return False
+        is_behind = history.log_start(log.local_log_start_offset) > log.local_log_start_offset
+        hold.note(log.topic, log.partition, "expired in the remote tier", is_at_risk=is_behind)
+        return is_behind
 
     def _commit(self, history: History, start: int, segments: Iterable[RemoteSegment]) -> Steps[History]:
         manifest = Manifest(
@@ -242,13 +256,18 @@ class PartitionTask:
             self.context.clock, trusts_future=self.context.trusts_future_timestamps
         )
         start = max(log.log_start_offset, history.log_start(log.local_log_start_offset))
-        if self._expired[0] == self._round:
-            start = max(start, self._expired[1])
-        start = history.retained_from(start, self._uncopied_bytes(), config, rules)
+        hold = self.context.clock.hold
+        if hold is not None:
+            later = history.retained_from(start, self._uncopied_bytes(), config, rules.at(hold.until_ms))
+            hold.note(log.topic, log.partition, "remote retention", is_at_risk=later > start)
+        else:
+            if self._expired[0] == self._round:
+                start = max(start, self._expired[1])
+            start = history.retained_from(start, self._uncopied_bytes(), config, rules)
         diverged = [
             s if s.leader_epoch < self.replica.leader_epoch else s.disowned()
             for s in history.diverged
-            if not (config.delete and is_old(s, config.retention_ms, rules))
+            if hold is not None or not (config.delete and is_old(s, config.retention_ms, rules))
         ]
         kept = [
             s for s in (*history.segments, *diverged) if s.end_offset > start and config.remote_storage_enable

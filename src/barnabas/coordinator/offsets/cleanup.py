@@ -2,7 +2,7 @@
 
 Offsets of subscribed topics do not expire. Retention counts from the commit or, in a classic group whose
 members all left, from then (KIP-211). An empty group without offsets is deleted too, except a share group.
-A restore restarts the retention, because nobody could commit to the backup.
+A restore restarts the retention, because nobody could commit to the backup. Nothing expires during a hold.
 
 Each shard scans its groups every `offsets.retention.check.interval.ms`. The scans are staggered and write in
 small chunks, so that they do not stall a broker with many groups.
@@ -65,6 +65,8 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
     Scans `group_ids`, or all groups for None. At TOMBSTONES_MAX or SCANNED_OFFSETS_MAX it stops and
     schedules the remaining groups for later.
     """
+    if offsets.context.clock.hold is not None:
+        return Outcome()
     left = deque(offsets.groups) if group_ids is None else group_ids
     records: list[CoordinatorRecord] = []
     looked_at = 0

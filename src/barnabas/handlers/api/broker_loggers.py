@@ -33,6 +33,7 @@ MODULES: Final = (
     "barnabas.cluster.replica_repair",
     "barnabas.cluster.voter_check",
     "barnabas.server.cluster_member",
+    "barnabas.server.expiry_hold",
     "barnabas.coordinator.runtime.appender",
     "barnabas.coordinator.classic.groups",
     "barnabas.coordinator.classic.rebalance",

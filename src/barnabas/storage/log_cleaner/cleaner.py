@@ -26,7 +26,7 @@ from barnabas.storage.compaction.task import ActiveProducer, CleaningFactory, Cl
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner import selection
 from barnabas.storage.log_cleaner.config import CleanerConfig
-from barnabas.storage.log_cleaner.coordinator_logs import CoordinatorLogs
+from barnabas.storage.log_cleaner.coordinator_logs import CoordinatorLogs, is_coordinator_log
 from barnabas.storage.log_cleaner.replica_hold import IsrSource, ReplicaHold
 from barnabas.storage.log_cleaner.run import CleaningRun
 from barnabas.storage.log_cleaner.selection import LogToClean
@@ -240,8 +240,18 @@ class LogCleaner:
         self._max_delay_ms = max(self._max_delay_ms, found.compaction_delay_ms)
         has_segments = found.first_uncleanable_offset > known.segments.first.base_offset
         needs_extra_run = has_segments and (self._hold.is_due(key) or self._coordinator_logs.is_due(key))
-        if found.is_due(known.config.min_cleanable_dirty_ratio) or needs_extra_run:
+        is_due = found.is_due(known.config.min_cleanable_dirty_ratio) or needs_extra_run
+        if not self._is_on_hold(known, is_due=is_due) and is_due:
             self._candidates.append((key, known, found))
+
+    def _is_on_hold(self, known: Log, *, is_due: bool) -> bool:
+        """Whether a hold on expiry keeps a log from being compacted. If so, tell it whether a run is due."""
+        hold = self._clock.hold
+        # A coordinator needs only the newest record of each key, and would load ever more slowly.
+        if hold is None or is_coordinator_log(known):
+            return False
+        hold.note(known.topic, known.partition, "compaction", is_at_risk=is_due)
+        return True
 
     def _choose(self) -> None:
         """Start compacting the dirtiest logs that the scan found, and schedule the next scan."""

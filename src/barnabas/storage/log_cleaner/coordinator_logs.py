@@ -27,9 +27,13 @@ _RUN_INTERVAL_MS: Final = 86_400_000
 _DEFAULT_DIRTY_RATIO: Final = LogConfig().min_cleanable_dirty_ratio
 
 
+def is_coordinator_log(log: Log) -> bool:
+    return log.topic in _TOPICS
+
+
 def is_slow_to_load(log: Log) -> bool:
     """Whether a coordinator replays this log, and it is large enough for an early compaction."""
-    return log.topic in _TOPICS and log.size > SMALL_LOG_BYTES
+    return is_coordinator_log(log) and log.size > SMALL_LOG_BYTES
 
 
 class CoordinatorLogs:
