@@ -43,12 +43,14 @@ class LastRun:
         incarnations: the incarnation ids for which the directory is current; two during a registration.
         broker_epoch: of the newest registration that the broker has seen.
         clock_lead: without it, frequent restarts could suspend retention for ever.
+        may_tier: False shows `doctor` that every log of that run had all its offsets in local segments.
     """
 
     incarnations: Sequence[str] = ()
     broker_epoch: int = -1
     position: MetadataPosition = MetadataPosition()  # noqa: RUF009 - immutable
     clock_lead: ClockLead | None = None
+    may_tier: bool = True
 
 
 def read_last_run(directory: LogDirectory) -> LastRun:
@@ -60,6 +62,7 @@ def read_last_run(directory: LogDirectory) -> LastRun:
             broker_epoch=int(fields["broker_epoch"]),
             position=MetadataPosition(*map(int, fields["position"])),
             clock_lead=ClockLead(*map(int, lead)) if (lead := fields.get("clock_lead")) else None,
+            may_tier=fields.get("may_tier") is not False,
         )
     except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return LastRun()
@@ -72,7 +75,10 @@ class LastRunWriter:
         run_blocking: must run its work in order.
     """
 
-    def __init__(self, directories: Sequence[LogDirectory], run_blocking: RunBlocking) -> None:
+    def __init__(
+        self, directories: Sequence[LogDirectory], run_blocking: RunBlocking, *, may_tier: bool = True
+    ) -> None:
+        self._may_tier = may_tier
         self._directories = directories
         self._run_blocking = run_blocking
         self._content = b""
@@ -93,6 +99,7 @@ class LastRunWriter:
             broker_epoch=broker_epoch,
             position=position,
             clock_lead=lead,
+            may_tier=self._may_tier,
         )
         self._content = json.dumps(asdict(run)).encode() + b"\n"
         for directory in self._directories if now_in is None else now_in:

@@ -407,11 +407,8 @@ class Partition:
         log = self.log
         if params.replica_id == DEBUGGING_REPLICA_ID:
             return log.damage is not None or not log.hole_is_final
-        try:
-            is_waiting = params.is_from_follower and not log.hole_is_final
-            return is_waiting and log.log_start_offset <= offset < log.hole_end()
-        except OSError:
-            return True
+        is_waiting = params.is_from_follower and not log.hole_is_final
+        return is_waiting and log.log_start_offset <= offset < log.hole_end()
 
     def _read_failed(self, failure: ApiError, offset: int) -> None:
         segment = self.log.segments.floor(offset)  # all replicas share the remote tier

@@ -32,6 +32,7 @@ from barnabas.fetch.reader import SelectReplica
 from barnabas.handlers.forwarding import forwarded_routes
 from barnabas.metadata.formatting import LogDirsPlan
 from barnabas.metadata.records import MetadataError
+from barnabas.metadata.takeover import tiered_topics
 from barnabas.net.contracts import Timer
 from barnabas.net.outbound import OutboundConnection
 from barnabas.net.reactor import Reactor
@@ -158,7 +159,10 @@ class ClusterMember:
         epochs = {clean_marker_epoch(directory) for directory in logs.directories}
         before = observer.image.brokers.get(node.node_id)
         self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
-        self._last_run = LastRunWriter(logs.directories, self._run_blocking)
+        may_tier = self._settings.boolean("remote.log.storage.system.enable") or any(
+            tiered_topics(observer.image)
+        )
+        self._last_run = LastRunWriter(logs.directories, self._run_blocking, may_tier=may_tier)
         self._lead = admission.clock_lead
         self._write_last_run(admission.formatted)
         logs.require_online_directory()

@@ -120,6 +120,7 @@ class Log:
         repairs: rises with each repair, after which what failed on the log may try again.
         moves: rises whenever its files get another path. Work that waited compares this and not the path,
             because a log can move away and back.
+        missing_start: the offsets of first segments that were gone without a deletion, as stored.
         hole_is_final: no replica has what a HOLE lacks, so followers may copy the gap.
         lost_offsets: the ranges of which the last repair found no intact batch.
         hands_over: this replica has handed over, and will again if it is elected. Consumers wait for that.
@@ -146,6 +147,7 @@ class Log:
         "log_end_offset_metadata",
         "log_start_offset",
         "lost_offsets",
+        "missing_start",
         "moves",
         "on_damage",
         "partition",
@@ -215,6 +217,7 @@ class Log:
         self.moves = 0
         self.epochs_fit = True
         self.hole_is_final = self.hands_over = False
+        self.missing_start = range(0)
         self.lost_offsets: Sequence[range] = ()
         self.on_damage: Callable[[Log, bool], None] | None = None
 
@@ -300,16 +303,8 @@ class Log:
         self.watch.notify()
 
     def hole_end(self) -> int:
-        """Return the offset after those that are missing at the start, or 0. Raises OSError."""
-        bases = [base for base, position in self.findings if position == HOLE]
-        for segment in self.segments.from_floor(max(bases)) if bases else ():
-            if segment.size:  # compaction may have merged the empty segment with later ones
-                return (
-                    segment.base_offset
-                    if segment.base_offset > max(bases)
-                    else int.from_bytes(segment.leased.file.read_at(0, 8))
-                )
-        return self.segments.active.base_offset if bases else 0
+        """Return the offset after those that a replica lacks at its start, or 0."""
+        return self.missing_start.stop if any(position == HOLE for _, position in self.findings) else 0
 
     def doubt_epochs(self) -> None:
         if self.epochs_fit:
@@ -779,6 +774,8 @@ class Log:
     def advance_log_start(self, offset: int) -> None:
         """Raise the log start offset to `offset`, and delete the segments before it."""
         self.directory.check()
+        if self.missing_start and offset > self.missing_start.start:
+            self.give_up_missing(offset)
         if offset > self.log_start_offset:
             assert offset <= self.log_end_offset, f"{self.name} ends before {offset}"
             self.watch.notify()
@@ -788,6 +785,16 @@ class Log:
             self.update_first_unstable_offset()
             self.note_offsets()
         self.delete_segments_before_start()
+
+    def give_up_missing(self, offset: int) -> None:
+        """Take the offsets below this one out of `missing_start`. Raises KAFKA_STORAGE_ERROR."""
+        rest = range(offset, self.missing_start.stop) or range(0)
+        try:
+            log_notes.write_missing_start(self.directory.disk, self.path, rest)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
+                raise self.directory.failed(error, f"deleting records of {self.name}") from error
+        self.missing_start = rest
 
     def advance_log_start_after_sync(self, offset: int) -> None:
         """Raise the log start offset once a background flush has synced everything appended so far.
@@ -1029,6 +1036,8 @@ class Log:
         """
         self.directory.check()
         self.run = None  # the checkpoint will have its end
+        if not self.config.remote_storage_enable:
+            self.delete_segments_before_start()  # startup takes any that it finds for put back
         try:
             if self.is_idle:
                 self._write_idle()

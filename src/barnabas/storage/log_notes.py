@@ -24,6 +24,8 @@ SUSPECT_FILE = PREFIX + "suspect"
 """The log is damaged, or its derived files are being rebuilt, so startup must scan all of it."""
 DAMAGED_FILE = PREFIX + "damaged"
 """The places of the findings that are not repaired yet, so that the next run looks there again."""
+MISSING_START_FILE = PREFIX + "missing-start"
+"""The offsets of first segments that were gone without a deletion; see `loading/missing_start.py`."""
 COPYING_FILE = PREFIX + "copying"
 """The replica was emptied or has lost its end, and must not be elected before it has caught up."""
 CLEAN, UNCOMPACTED, UNTIERED = "clean", "uncompacted", "untiered"
@@ -34,6 +36,7 @@ NO_RUN = -1
 
 _SYNCED = Struct(">qqq")
 _SEGMENT = Struct(">qqqI")
+_RANGE = Struct(">qq")
 _PRUNE_FROM_NOTES = 64
 _NOTES_PER_SEGMENT = 4
 """Compaction reuses a base offset. Recovery recognizes a predecessor's `.deleted` file by its noted size."""
@@ -188,6 +191,27 @@ def write_findings(disk: Disk, directory: str, places: Sequence[tuple[int, int]]
 def read_findings(disk: Disk, directory: str) -> list[tuple[int, int]]:
     found = re.findall(rb"(-?[0-9]{1,19}):(-1|[0-9]{1,10})", _read(disk, f"{directory}/{DAMAGED_FILE}"))
     return [(int(base_offset), int(position)) for base_offset, position in found]
+
+
+def write_missing_start(disk: Disk, directory: str, offsets: range) -> None:
+    """Durably replace MISSING_START_FILE, or delete it if the range is empty. Raises OSError."""
+    path = f"{directory}/{MISSING_START_FILE}"
+    if offsets:
+        content = _RANGE.pack(offsets.start, offsets.stop)
+        with closing(disk.open(path, create=True)) as file:  # in place, so that a full disk allows a change
+            file.write_at(0, [content + crc32c(content, 0).to_bytes(4)])
+            file.sync()
+    else:
+        with suppress(FileNotFoundError):
+            disk.unlink(path)
+    disk.sync_dir(directory)
+
+
+def read_missing_start(disk: Disk, directory: str) -> range:
+    """Return the range in MISSING_START_FILE; an empty one if that is missing or corrupt. Raises OSError."""
+    content = _read(disk, f"{directory}/{MISSING_START_FILE}")
+    offsets, checksum = content[: _RANGE.size], content[_RANGE.size : _RANGE.size + 4]
+    return range(*_RANGE.unpack(offsets)) if checksum == crc32c(offsets, 0).to_bytes(4) else range(0)
 
 
 def _read(disk: Disk, path: str) -> bytes:

@@ -105,6 +105,9 @@ def test_a_log_matches_an_in_memory_model_under_random_operations(seed: int) -> 
         elif action == 36:
             log.close()
             log = harness.open(clean=True, log_start_offset=model.start)
+            # A shutdown deletes the segments that end before the log start.
+            first_kept = log.segments.floor(model.start).base_offset
+            model.batches = [entry for entry in model.batches if entry[0] >= first_kept]
         elif action == 37:
             log.abandon()
             harness.disk.crash(source, keep_all=True)

@@ -348,7 +348,9 @@ class DirectoryLoading:
                 loaded.recovery_points_lowered = True
             if opened.log_start_offset < evidence.log_starts.get(key, 0):
                 loaded.log_starts_lowered = True
-            if truncated_bytes:
+            if log_opening.has_lowered_start and key in loaded.cleaner_offsets:
+                loaded.cleaner_offsets = {**loaded.cleaner_offsets, key: opened.log_start_offset}
+            if truncated_bytes or log_opening.has_unwanted_segments:
                 loaded.quarantined.add(key)
             cut_logs += truncated_bytes > 0
             cut_bytes += truncated_bytes

@@ -47,7 +47,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
             continue
         _remove_all(disk, path, DELETED_SUFFIX)
         config = opening.config_for(key.topic)
-        if config.remote_storage_enable or not config.delete:
+        if config.remote_storage_enable or not config.delete or opening.clock.hold is not None:
             continue
         overlay = OverlayDisk(disk)
         on_overlay = OpeningLog(
@@ -61,7 +61,9 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
             # A torn end is quarantined only on the overlay, so its segment must stay.
             limit = trial.segments.active.base_offset if torn_bytes else trial.log_end_offset
             try:
-                if trial.topic_id == topic_id and delete_expired(trial, limit, rules):
+                # So are segments that were put before the log start.
+                may_delete = trial.topic_id == topic_id and not on_overlay.has_unwanted_segments
+                if may_delete and delete_expired(trial, limit, rules):
                     take_clean_marker(directory)  # it vouches that the first segments are all there
                     _repeat_deletions(trial, disk)
             finally:

@@ -33,6 +33,7 @@ from barnabas.storage.loading.evidence import (
     unsynced_snapshots,
     with_own_evidence,
 )
+from barnabas.storage.loading.missing_start import sort_early_segments, still_missing, stored_range
 from barnabas.storage.loading.segment_check import (
     ScanRequest,
     SegmentScan,
@@ -126,6 +127,8 @@ class OpeningLog:
         sound_below: an earlier attempt of this run trusted the segments before this offset.
         keeps_start: other replicas follow this log's start, so missing first segments must not move it.
         problem: see `Verdict`; set by `finish`.
+        has_lowered_start: segments that were missing are back, and will be served; set by `prepare`.
+        has_unwanted_segments: other segments before the log start were quarantined; set by `prepare`.
     """
 
     def __init__(
@@ -175,6 +178,8 @@ class OpeningLog:
         self._expected_topic_id = expected_topic_id
         self.stored_topic_id: bytes | None = None
         self.sound_below, self.keeps_start, self.problem = 0, False, ""
+        self.has_lowered_start = self.has_unwanted_segments = False
+        self._missing_start = range(0)
         self._names = names
         self._listed: Sequence[str] = ()  # before swaps and deletions were finished
         self._fresh = False
@@ -223,6 +228,8 @@ class OpeningLog:
                 # The id is synced before any record, so this may be another log.
                 is_reached = self.evidence.log_start <= (self.evidence.known_end or 0)
                 self.evidence = replace(self.evidence, log_start=self.evidence.log_start * is_reached)
+            self._missing_start = stored_range(self._disk, self.path, names, self._segments.base_offsets)
+            self._sort_early_segments()
             self._choose_scans(present)
 
     def finish(self, scan: Scan) -> OpenResult:
@@ -253,6 +260,7 @@ class OpeningLog:
             start, end = self._carry_out(verdict)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
             self.problem = verdict.problem
+            self._store_missing_start(verdict)
             if verdict.lost_from is not None and end > start and self.keeps_start:
                 start = self._keep_start(verdict.lost_from)
             for offset in self._later_snapshots - self._producers.snapshot_offsets:
@@ -266,9 +274,10 @@ class OpeningLog:
             if self._segments.active.size:
                 _ = self._segments.active.leased  # only an open file can be written back if it is removed
             result = self._result(start, end)
-            if log_notes.DAMAGED_FILE in (self._names or ()) or start == verdict.lost_from:
+            result.log.missing_start = self._missing_start
+            if log_notes.DAMAGED_FILE in (self._names or ()) or self._missing_start:
                 self._recall_findings(result.log)
-            has_moved = self.keeps_start and start > evidence.deleted_to
+            has_moved = self.has_lowered_start or (self.keeps_start and start > evidence.deleted_to)
             if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
                 result.log.note_offsets()
         if self._is_rebuilt:
@@ -364,13 +373,32 @@ class OpeningLog:
                 # The listing is sorted, so the previous segment is not the last.
                 self._segments.before_active.mark_sealed()
 
+    def _sort_early_segments(self) -> None:
+        """Serve again, or else quarantine, the segments that someone has put before the log start offset."""
+        evidence, bases = self.evidence, self._segments.base_offsets
+        start, unwanted = sort_early_segments(self._disk, self.path, bases, self._missing_start, evidence)
+        kept = [self._quarantine(one) for one in list(self._segments) if one.base_offset in unwanted]
+        if kept:
+            self.has_unwanted_segments = True
+            self._disk.sync_dir(self.path)
+            log.warning(
+                "%s: %d segments were put before its log start offset %d, and are not served, because their "
+                "records were deleted or they do not continue into the log; they are kept in %s",
+                self.name, len(kept), start, ", ".join(filter(None, kept)),
+            )  # fmt: skip
+        if start < evidence.deleted_to:
+            log.warning("%s: offsets %d to %d are back", self.name, start, evidence.deleted_to - 1)
+            noted_start = None if evidence.noted_start is None else start
+            self.evidence = replace(evidence, log_start=start, kept_start=start, noted_start=noted_start)
+            self.has_lowered_start = True
+
     def _choose_scans(self, names: set[str]) -> None:
         evidence, segments = self.evidence, list(self._segments)
         self._trust = Trust(self._disk, self.path, names, self._lost_segments)
         synced = len(segments)
         if segments and not evidence.clean:
             synced -= len(self._segments.from_floor(evidence.scan_from))
-        has_epochs = self._load_epochs(names)
+        has_epochs = not self.has_lowered_start and self._load_epochs(names)
         is_suspect = not has_epochs or log_notes.SUSPECT_FILE in names
         below = len(segments) - len(self._segments.from_floor(self.sound_below)) if has_epochs else 0
         trusted = self._trust.count(
@@ -522,6 +550,24 @@ class OpeningLog:
             for epoch, offset in (*earlier.items(), *later):
                 self._epochs.assign(epoch, offset)
 
+    def _store_missing_start(self, verdict: Verdict) -> None:
+        """Bring the stored range up to date with the segments that the log has now."""
+        stored, bases = self._missing_start, self._segments.base_offsets
+        if verdict.lost_from is not None:
+            is_adjacent = stored.start < verdict.lost_from <= stored.stop and not self.keeps_start
+            missing = range(stored.start if is_adjacent else verdict.lost_from, bases[0])
+        elif self.has_lowered_start:
+            missing = stored  # until the checkpoint has the lower start, the next startup must decide alike
+        else:
+            missing = still_missing(self._disk, self.path, bases, stored, self.evidence.deleted_to)
+        if not missing and log_notes.MISSING_START_FILE not in self._listed:
+            self._missing_start = range(0)
+            return
+        if not missing or missing != log_notes.read_missing_start(self._disk, self.path):
+            with suppress(OSError):  # startup must not need the space
+                log_notes.write_missing_start(self._disk, self.path, missing)
+        self._missing_start = missing or range(0)
+
     def _keep_start(self, lost_from: int) -> int:
         """Let an empty segment stand for the missing first ones, and return the log start offset."""
         disk, path, following = self._disk, self.path, self._segments.first
@@ -539,7 +585,9 @@ class OpeningLog:
         return lost_from
 
     def _recall_findings(self, opened: Log) -> None:
-        path = self.path
+        places = log_notes.read_findings(self._disk, self.path)
+        if self.keeps_start and self._missing_start.stop > opened.log_start_offset:
+            places.append((self._segments.first.base_offset, HOLE))
         opened.set_findings(
             {
                 (base, position): (
@@ -547,7 +595,7 @@ class OpeningLog:
                     if position == HOLE
                     else f"the last run found corruption at byte {position} of segment {base}"
                 )
-                for base, position in log_notes.read_findings(self._disk, path)
+                for base, position in places
             }
         )
 
@@ -562,11 +610,7 @@ class OpeningLog:
                 raise
             raise UnsupportedLogError(f"{reason}; free space to quarantine the rest, and restart") from error
         for segment in reversed(later):
-            self._segments.remove(segment.base_offset)
-            segment.abandon()
-            for path in filter(self._disk.exists, segment.index_paths()):
-                self._disk.unlink(path)
-            kept.insert(int(last is not None), quarantine(self._disk, segment.path(LOG_SUFFIX)))
+            kept.insert(int(last is not None), self._quarantine(segment))
         self._truncated_bytes += cut_bytes + sum(one.size for one in later)
         where = ", ".join(filter(None, kept))
         log.log(
@@ -581,6 +625,14 @@ class OpeningLog:
             last.leased.file.truncate(position)
             last.leased.file.sync()
             last.size = position
+
+    def _quarantine(self, segment: LogSegment) -> str | None:
+        """Take a whole segment out of the log, and return where it is kept; None if it was empty."""
+        self._segments.remove(segment.base_offset)
+        segment.abandon()
+        for path in filter(self._disk.exists, segment.index_paths()):
+            self._disk.unlink(path)
+        return quarantine(self._disk, segment.path(LOG_SUFFIX))
 
     def _result(self, start: int, end: int) -> OpenResult:
         fresh, stored = self._fresh, self.stored_topic_id

@@ -1,0 +1,97 @@
+"""The offsets that a log lacks at its start although nobody deleted them, and the segments that come back.
+
+The startup that finds the first segments missing stores their offsets in `.barnabas-missing-start`. A
+standalone log then begins after them. A replica keeps its log start offset, because the other replicas follow
+that, and an empty segment stands in for them. Startup and `doctor` both read the range here.
+"""
+
+from collections.abc import Sequence
+from contextlib import closing
+from itertools import pairwise
+from typing import NamedTuple
+
+from barnabas.storage import log_notes
+from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.log import HOLE
+from barnabas.storage.segment import LOG_SUFFIX, file_stem
+from barnabas.storage.verifier import Verifier
+from barnabas.system.disk import Disk
+
+
+class EarlySegments(NamedTuple):
+    """What becomes of the segments before the log start offset. The broker was deleting any others.
+
+    Attributes:
+        start: the new log start offset. It is lower if segments are back that had only been missing.
+        unwanted: the base offsets of segments that someone has put there, and that cannot be served.
+    """
+
+    start: int
+    unwanted: Sequence[int] = ()
+
+
+def stored_range(disk: Disk, path: str, names: Sequence[str], bases: Sequence[int]) -> range:
+    """Return the range as it was stored; it is empty if there is none. Raises OSError."""
+    if log_notes.MISSING_START_FILE in names and (stored := log_notes.read_missing_start(disk, path)):
+        return stored
+    findings = log_notes.read_findings(disk, path) if log_notes.DAMAGED_FILE in names else ()
+    for base, position in findings:  # releases up to 0.12.0 stored only where the range begins
+        if position == HOLE and base in bases:
+            if not disk.size(segment := _segment(path, base)):
+                return range(base, min((one for one in bases if one > base), default=base))
+            with closing(disk.open_readonly(segment)) as file:
+                return range(base, int.from_bytes(file.read_at(0, 8)))
+    return range(0)
+
+
+def still_missing(disk: Disk, path: str, bases: Sequence[int], stored: range, deleted_to: int) -> range:
+    """Return the part of the stored range that is neither back nor deleted since. Raises OSError."""
+    if not stored or not bases or deleted_to > stored.stop:
+        return range(0)
+    if bases[0] > stored.start:
+        return range(stored.start, min(stored.stop, bases[0]))
+    start = max(stored.start, deleted_to)
+    for base in (one for one in bases if one < stored.stop):
+        with closing(disk.open_readonly(_segment(path, base))) as file:
+            first = next(Verifier(file.read_at, file.size(), next_offset=base).batches(), None)
+        # Compaction can merge the empty segment with those after the range.
+        if first is not None and first[1][0] < stored.stop:
+            return range(start, base)
+    return range(start, stored.stop)
+
+
+def sort_early_segments(
+    disk: Disk, path: str, bases: Sequence[int], stored: range, evidence: Evidence
+) -> EarlySegments:
+    """Decide about the segments that end at or before the log start offset. Raises OSError."""
+    start = evidence.deleted_to
+    early = [(base, end) for base, end in pairwise(bases) if end <= start]
+    if not early:
+        return EarlySegments(start)
+    if stored.start < start <= stored.stop and start in bases:
+        while early and start > stored.start and _is_whole(disk, path, *early[-1], evidence):
+            start = early.pop()[0]
+        return EarlySegments(max(start, stored.start), [base for base, _ in early])
+    # One wrong copy of the log start offset must remove nothing.
+    certain_start = evidence.noted_start or min(evidence.log_start, evidence.kept_start or 0)
+    was_absent_to = min((one.base_offset for one in log_notes.read_segments(disk, path)), default=0)
+    has_finished_deleting = evidence.clean and not evidence.tiered
+    unwanted = [
+        base
+        for base, end in early
+        if end <= certain_start and (has_finished_deleting or base < was_absent_to)
+    ]
+    return EarlySegments(start, unwanted)
+
+
+def _is_whole(disk: Disk, path: str, base: int, end: int, evidence: Evidence) -> bool:
+    """Whether a segment is sound, and reaches the next one. A copy may have stopped half way."""
+    with closing(disk.open_readonly(_segment(path, base))) as file:
+        verifier = Verifier(file.read_at, file.size(), next_offset=base, limit=end)
+        for _ in verifier.batches():
+            pass
+    return verifier.flaw is None and (verifier.next_offset == end or evidence.compacted)
+
+
+def _segment(path: str, base: int) -> str:
+    return file_stem(path, base) + LOG_SUFFIX
