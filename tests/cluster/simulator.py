@@ -129,7 +129,7 @@ class Loop:
 
 
 class Threads:
-    """Stands in for WorkerThreads: the work runs later, on the loop."""
+    """Stands in for WorkerThreads and the cleaner's pool: the work runs later, on the loop."""
 
     def __init__(self, deliver, **_):
         self.run = lambda work, done: deliver(partial(run_inline, work, done))
@@ -317,6 +317,7 @@ class ClusterSimulator(ExitStack):
     def __enter__(self):
         with ExitStack() as patches:
             patches.enter_context(mock.patch("barnabas.server.broker.WorkerThreads", Threads))
+            patches.enter_context(mock.patch("barnabas.server.log_cleaning.WorkerPool", Threads))
             patches.enter_context(mock.patch("barnabas.server.cluster_member.OutboundConnection", Link))
             patches.enter_context(
                 mock.patch.object(logging.getLogger("barnabas"), "handlers", [_NoInternalErrors()])
