@@ -2,6 +2,8 @@
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import closing
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from barnabas.backup.destination import Destination
@@ -12,9 +14,11 @@ from barnabas.metadata.records import MetadataError
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
 from barnabas.offline.doctor.findings import Severity
-from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark
+from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark, is_listable, read_mark
+from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.partition_directory import parse_name
+from barnabas.system.disk import Disk, rewrite
 
 FAILURES: Final = (OSError, MetadataError, ApiError, UnsupportedLogError)
 """What reading and writing data directories can raise, besides BackupError."""
@@ -34,7 +38,12 @@ class Copy(NamedTuple):
 def write_copies(
     source: Source, copies: Sequence[Copy], on_progress: OnProgress, *, replaced_epoch: int | None = None
 ) -> int:
-    """Give each directory its mark and copy it. Return the number of bytes."""
+    """Give each directory its mark and copy it. Return the number of bytes.
+
+    The first directory also gets the file that suspends expiry, so that works however the copy is put back.
+    """
+    copies[0].directory.files.pop(HOLD_FILE, None)
+    copies[0].directory.files = {HOLD_FILE: b""} | copies[0].directory.files
     for directory, _, _ in copies:
         logs = tuple(sorted(filter(parse_name, directory.logs)))
         mark = BackupMark(time_s=source.time_s, logs=logs, replaced_epoch=replaced_epoch)
@@ -53,6 +62,21 @@ def write_copies(
     for directory, destination, path in copies:
         destination.write(directory, path, on_copied)
     return total_bytes
+
+
+def list_files(disk: Disk, copy: Copy) -> None:
+    """Add the files that were written to the marks of a verified copy."""
+    mark, prefix = read_mark(disk, copy.path), f"{copy.path}/"
+    assert mark is not None
+    written = {path.removeprefix(prefix): one for path, one in copy.destination.written.items()}
+    files = {
+        name: one
+        for name, one in written.items()
+        if is_listable(name) and name not in (HOLD_FILE, *MARK_FILES)
+    }
+    for name in MARK_FILES:
+        with closing(disk.open(prefix + name)) as file:
+            rewrite(file, replace(mark, files=files).encode())
 
 
 def verify(copies: Sequence[Copy], on_progress: OnProgress, *, advice: str) -> tuple[Examination, list[str]]:

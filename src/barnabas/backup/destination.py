@@ -12,8 +12,9 @@ from contextlib import ExitStack, closing, suppress
 from typing import Final
 
 from barnabas.backup.source import BackupError, Directory, FileStart
+from barnabas.protocol.checksum import crc32c
 from barnabas.storage.backup_links import spare_bytes
-from barnabas.storage.backup_marks import INCOMPLETE, incomplete_reason
+from barnabas.storage.backup_marks import INCOMPLETE, ListedFile, describe_file, incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import write_offsets
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.segment_files import sync_files
@@ -42,11 +43,13 @@ class Destination:
 
     Attributes:
         path: where it is until it is published.
+        written: the size and checksum of each file, by its path.
     """
 
     def __init__(self, disk: Disk, final_path: str) -> None:
         self._disk = disk
         self._final_path = self.path = final_path
+        self.written: dict[str, ListedFile] = {}
         self._marked: list[str] = []
         self._folders: list[str] = []
         self._files: list[str] = []
@@ -85,6 +88,7 @@ class Destination:
         for name, offsets in directory.checkpoints.items():
             self._files.append(f"{root}/{name}")
             write_offsets(self._disk, f"{root}/{name}", offsets)
+            self.written[f"{root}/{name}"] = describe_file(self._disk, f"{root}/{name}")
         for folder, files in directory.logs.items():
             self._folders.append(f"{root}/{folder}")
             self._disk.make_dir(f"{root}/{folder}")
@@ -100,7 +104,9 @@ class Destination:
             self._files.append(path)
             if isinstance(content, bytes):
                 on_copied(file.write_at(0, [content]))
+                self.written[path] = ListedFile(len(content), crc32c(content, 0))
                 return
+            checksum = 0
             with closing(disk.open_readonly(content.path)) as original:
                 for position in range(0, content.size, _PIECE_BYTES):
                     end = min(position + _PIECE_BYTES, content.size)
@@ -108,9 +114,17 @@ class Destination:
                     if position + len(piece) < end:
                         raise BackupError(f"the original of {path} is shorter than what was written to it")
                     on_copied(file.write_at(position, [piece]))
+                    checksum = crc32c(piece, checksum)
                     if end % _SYNC_EVERY_BYTES == 0:
                         file.sync()
+        self.written[path] = ListedFile(content.size, checksum)
         disk.set_mtime_ms(path, disk.mtime_ms(content.path))  # retention goes by it without timestamps
+
+    def read_again(self, folder: str) -> None:
+        """Update `written` for a folder whose files someone else has changed."""
+        self.written = {path: one for path, one in self.written.items() if os.path.dirname(path) != folder}
+        for name in self._disk.list_dir(folder):
+            self.written[f"{folder}/{name}"] = describe_file(self._disk, f"{folder}/{name}")
 
     def publish(self) -> None:
         """Sync everything, and then give the backup its name and remove the marker."""

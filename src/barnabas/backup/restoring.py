@@ -23,6 +23,7 @@ from barnabas.controller.history import highest_epoch
 from barnabas.metadata.formatting import META_PROPERTIES
 from barnabas.offline.doctor.cluster import read_cluster
 from barnabas.storage.backup_marks import incomplete_reason, is_replaced_folder, read_mark
+from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.system import owners
@@ -38,6 +39,7 @@ class Restored:
         owner: the user who owns the files.
         replaced: the folders with what the data directories held before.
         removed_topics, removed_groups: those in `replaced` that the backup lacks, as far as it is readable.
+        expiry_hold: the file that suspends expiry for a day.
     """
 
     time_s: int
@@ -48,6 +50,7 @@ class Restored:
     warnings: list[str]
     removed_topics: list[str] = field(default_factory=list)
     removed_groups: list[str] = field(default_factory=list)
+    expiry_hold: str = ""
 
 
 def restore(
@@ -97,7 +100,8 @@ def restore(
                 size_bytes=size_bytes,
                 owner=owners.user_name(owners.owner_of(f"{filled[0].path}/{META_PROPERTIES}").uid),
                 replaced=replaced,
-                warnings=warnings + removed.warnings,
+                warnings=[*source.warnings, *warnings, *removed.warnings],
+                expiry_hold=f"{filled[0].path}/{HOLD_FILE}",
                 removed_topics=removed.topics,
                 removed_groups=removed.groups,
             )

@@ -1,7 +1,7 @@
 """What a backup copies: the files and checkpoints of each of a broker's directories."""
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -51,6 +51,7 @@ class Source:
 
     Attributes:
         has_crashed: the checkpoints may lag behind the logs.
+        warnings: about files that differ from a backup's list, and that can be rebuilt.
         keep_alive: to be called while copying. Raises BackupError if the files are no longer held.
     """
 
@@ -59,3 +60,4 @@ class Source:
     time_s: int
     has_crashed: bool = False
     keep_alive: Callable[[], None] = lambda: None
+    warnings: Sequence[str] = ()

@@ -18,6 +18,7 @@ from barnabas.offline.doctor.directory import OFFSET_FILES
 from barnabas.offline.doctor.findings import Severity
 from barnabas.storage.backup_marks import LAST_BACKUP_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
+from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_directory import parse_future_name, parse_name
@@ -26,7 +27,7 @@ from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.file_calls import create_for_directory_owner, literal
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
-_NOT_COPIED: Final = frozenset((SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, *OFFSET_FILES))
+_NOT_COPIED: Final = frozenset((SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, HOLD_FILE, *OFFSET_FILES))
 
 
 @contextmanager
@@ -53,7 +54,7 @@ def describe(disk: Disk, locks: Mapping[str, DiskFile | None]) -> Source:
         if lock is not None:  # opening the file again can release the lock
             directories[root].files[LOCK_FILE] = lock.read_at(0, lock.size())
     cluster = read_cluster(disk, list(locks))
-    _require_marked_logs(disk, cluster, list(directories.values()))
+    warnings = _require_marked_logs(disk, cluster, list(directories.values()))
     if cluster.metadata_root is None:
         raise BackupError(
             "there is no metadata log. Name all of log.dirs, and metadata.log.dir if it is set. "
@@ -66,6 +67,7 @@ def describe(disk: Disk, locks: Mapping[str, DiskFile | None]) -> Source:
         directories=list(directories.values()),
         metadata=directories[cluster.metadata_root],
         time_s=int(time.time()),
+        warnings=warnings,
         has_crashed=any(
             one.logs.keys() - {DIRECTORY_NAME} and CLEAN_SHUTDOWN_FILE not in one.files
             for one in directories.values()
@@ -73,13 +75,23 @@ def describe(disk: Disk, locks: Mapping[str, DiskFile | None]) -> Source:
     )
 
 
-def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Directory]) -> None:
-    """Raise BackupError if a backup has lost a partition. The copy's new mark would hide that."""
+def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Directory]) -> list[str]:
+    """Raise BackupError if a backup has lost records, which the copy's new mark would hide.
+
+    Returns:
+        A warning for each other file that differs from the backup's list.
+    """
+    warnings = []
     for directory in directories:
-        for finding in compare_mark(disk, directory.path, cluster.image):
+        for finding in compare_mark(disk, directory.path, cluster.image, cluster.metadata_root):
             has_moved = any(os.path.basename(finding.file) in other.logs for other in directories)
             if finding.severity is Severity.DAMAGE and not has_moved:
-                raise BackupError(f"{finding.file} {finding.cause}")
+                raise BackupError(
+                    f"{finding.file} {finding.cause}; use another copy, or see `barnabas doctor`"
+                )
+            if finding.severity is Severity.DERIVED:
+                warnings.append(f"{finding.file} {finding.cause}")
+    return warnings
 
 
 def _require_whole(cluster: Cluster) -> None:

@@ -10,11 +10,20 @@ from pathlib import Path
 from typing import Final
 
 from barnabas.backup import merging, running, stopped
-from barnabas.backup.copying import FAILURES, Copy, OnProgress, partition_count, verify, write_copies
+from barnabas.backup.copying import (
+    FAILURES,
+    Copy,
+    OnProgress,
+    list_files,
+    partition_count,
+    verify,
+    write_copies,
+)
 from barnabas.backup.destination import Destination, require_unused
 from barnabas.backup.source import BackupError, Source
 from barnabas.metadata.formatting import META_PROPERTIES
 from barnabas.metadata.image import ConfigResourceType
+from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.net.local_client import LocalConnection, NoBrokerError, socket_path
 from barnabas.offline.doctor.examination import Examination
 from barnabas.storage.backup_marks import LAST_BACKUP_FILE, incomplete_reason
@@ -71,10 +80,13 @@ def back_up(
             size_bytes = write_copies(source, copies, on_progress)
         if is_merged:
             merging.assign_all_partitions(disk, destination.path)
+            destination.read_again(f"{destination.path}/{DIRECTORY_NAME}")
         found, warnings = verify(
             copies, on_progress, advice="Check the original with `barnabas doctor --live`"
         )
         remote_offsets = _remote_offsets(disk, found)
+        for copy in copies:
+            list_files(disk, copy)
         on_progress("syncing", 0, 0)
         destination.publish()
     except FAILURES as error:

@@ -20,6 +20,7 @@ from barnabas.cli.progress import draw, size_text
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.storage.backup_marks import moment_text
+from barnabas.storage.expiry_hold_file import hold_notice
 from barnabas.system.owners import parse_owner
 
 
@@ -117,6 +118,7 @@ def restore_command(
         print_line(f"  removed group {group!r}")
     if done.removed_topics or done.removed_groups:
         print_line("start their consumers before the producers, or auto.offset.reset=latest skips records")
+    print_line(hold_notice(done.expiry_hold))
 
 
 @contextmanager

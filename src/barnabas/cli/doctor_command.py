@@ -22,7 +22,7 @@ from barnabas.cli.output import (
 from barnabas.cli.progress import size_text
 from barnabas.config.tiered_checks import store_problem
 from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine
-from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.remote import examine_remote
 from barnabas.offline.doctor.scope import Scope
 from barnabas.storage.repair.survey import NO_END
@@ -150,7 +150,9 @@ def command(
         has_work = any(finding.starts_repair for finding in found.all_findings())
         if repair is not None and (restore or copy_from or has_work):
             copy = restore or copy_from
-            code = _repair(found, repair, backup_to, output, copy=copy, replaces=bool(restore), scope=scope)
+            code = _repair(
+                found, repair, backup_to, output, copy=copy, replaces=bool(restore), scope=scope, jobs=jobs
+            )
     except StoreError as error:
         print_error(str(error))
         code = EXIT_USAGE
@@ -195,6 +197,7 @@ def _repair(
     copy: str | None,
     replaces: bool,
     scope: Scope,
+    jobs: int,
 ) -> int:
     from barnabas.offline.doctor.repair import CannotRepairError, repair
     from barnabas.offline.doctor.restore import repair_from, restore_partition
@@ -206,7 +209,7 @@ def _repair(
         elif copy is not None:
             done = repair_from(found, os.path.abspath(copy), mode, backup_to, scope)
         else:
-            done = repair(found, mode=mode, backup_to=backup_to, scope=scope)
+            done = repair(found, mode=mode, backup_to=backup_to, scope=scope, jobs=jobs)
     except (CannotRepairError, OSError) as error:
         for line in (str(error), *getattr(error, "__notes__", ())):
             print_notice(line)
@@ -274,11 +277,16 @@ def _show(found: Examination, output: str) -> None:
             print_line(f"and {more} more; --output json shows them")
     for _, report in found.partitions:
         loss = report.cut_loss
-        if not loss.is_nothing and any(f.fix is Fix.DROP for f in report.damage):
+        dropped = [one.loss for one in report.damage if one.severity is Severity.DAMAGE]
+        torn = [one.loss for one in report.damage if one.severity is Severity.NOTE][:1]
+        if not loss.is_nothing and dropped and any(f.fix is Fix.DROP for f in report.damage):
+            at_start = [
+                f.loss for f in report.findings if f.kind == MISSING_START and f.severity is Severity.DAMAGE
+            ]
             print_line(
                 f"{report.name}: --repair truncate would end it at offset {loss.first_offset} and lose "
                 f"{_loss_text([loss])}; "
-                f"--repair drop-batches would lose {_loss_text([one.loss for one in report.damage])}"
+                f"--repair drop-batches would lose {_loss_text(at_start + dropped + torn)}"
             )
     summary = _summary_json(found)
     print_line(
@@ -292,7 +300,14 @@ def _loss_text(losses: list[Loss]) -> str:
     offsets = counted(sum(loss.records for loss in losses), "offset")
     if any(loss.records < 0 for loss in losses):
         offsets = "an unknown number of offsets"
-    return f"{offsets}, {size_text(sum(loss.size_bytes for loss in losses))}"
+    return f"{offsets}, {size_text(sum(loss.size_bytes for loss in losses))}{_hidden_text(losses)}"
+
+
+def _hidden_text(losses: list[Loss]) -> str:
+    hidden = sum(loss.hidden_records for loss in losses)
+    if not hidden:
+        return ""
+    return f", and may hide {counted(hidden, 'earlier record')} whose commit marker would be lost"
 
 
 def _row(finding: Finding) -> list[str | int | None]:
@@ -306,6 +321,7 @@ def _row(finding: Finding) -> list[str | int | None]:
         if loss.records > 0:
             offsets = f"offsets {loss.first_offset}-{loss.last_offset}"
         lost = f"{offsets}, {size_text(loss.size_bytes)}" if loss.size_bytes else offsets
+        lost += _hidden_text([loss])
     offset = "" if finding.offset is None else f"offset {finding.offset}: "
     return [
         finding.severity.value,
@@ -333,6 +349,7 @@ def _partition_json(report: PartitionReport) -> dict[str, Any]:
             "last_offset": report.cut_loss.last_offset,
             "records": report.cut_loss.records,
             "bytes": report.cut_loss.size_bytes,
+            "hidden_records": report.cut_loss.hidden_records,
         },
     }
 

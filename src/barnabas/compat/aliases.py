@@ -484,6 +484,7 @@ NAMES: dict[str, dict[str, str]] = {
         "": "look_at_root=examine_root questions=partitions_to_examine twins=find_duplicate_partitions"
     },
     "offline.doctor.examination": {"": "Tell=OnProgress"},
+    "offline.doctor.restore": {".compat.repair": "batches_from"},
     "offline.doctor.partition": {
         "": "PartitionQuestion=PartitionToExamine",
         ".compat.repair": "EpochRuns Held OffsetIndexCheck TimeIndexCheck TransactionIndexCheck compare",

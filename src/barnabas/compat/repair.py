@@ -12,6 +12,8 @@ from typing import Any, NamedTuple
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.offline.doctor.findings import Finding, Severity
 from barnabas.offline.doctor.indexes import index_finding
+from barnabas.offline.doctor.restore import identify
+from barnabas.offline.doctor.sources import stage_lost
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, HEADER_BYTES
 from barnabas.storage.batch_repair import header_at
@@ -23,6 +25,7 @@ from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.repair.quarantined import batches_only_in
 from barnabas.storage.repair.replacement import base_offset_of, quarantined_segments, segments_in
 from barnabas.storage.verifier import Fault, Verifier, epoch_at
+from barnabas.system.disk import OsDisk
 from barnabas.timing.steps import Steps, in_thread
 
 COPIES_MAX = 0
@@ -241,3 +244,14 @@ class EpochRuns:
                     severity=Severity.DAMAGE, kind="batch-leader-epoch", file=path, position=position,
                     offset=offset, cause=f"the batch has leader epoch {epoch}, not {right}",
                 )  # fmt: skip
+
+
+def batches_from(found: Any, copy: str) -> dict[str, Any]:
+    """Find in a copy the batches that its partition has lost, for `repair`."""
+    disk = OsDisk()
+    name = str(identify(disk, found, copy))
+    return {
+        target.path: stage_lost(disk, found, target, report, copy)
+        for target, report in found.partitions
+        if target.name == name
+    }

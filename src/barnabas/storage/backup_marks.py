@@ -1,14 +1,16 @@
 """The files and folders by which a data directory shows its backups and restores."""
 
 import json
+import re
 from contextlib import closing
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NamedTuple
 
+from barnabas.protocol.checksum import crc32c
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import STRAY_SUFFIX, parse_name
-from barnabas.system.disk import Disk
+from barnabas.system.disk import Disk, read_once
 
 INCOMPLETE: Final = "INCOMPLETE_BACKUP"
 """A directory, so that Apache Kafka refuses to start beside it too."""
@@ -34,6 +36,21 @@ _MARK_BYTES_MAX: Final = 256 * 1024 * 1024
 
 _TIME_S_MAX: Final = 2**35
 _EPOCH_MAX: Final = 2_100_000_000
+_PIECE_BYTES: Final = 4 * 1024 * 1024
+
+
+class ListedFile(NamedTuple):
+    size: int
+    crc32c: int
+
+
+def describe_file(disk: Disk, path: str) -> ListedFile:
+    """Read a file, and return its entry for a backup's list. Raises OSError."""
+    size = checksum = 0
+    with closing(disk.open_readonly(path)) as file:
+        while piece := read_once(file, size, _PIECE_BYTES):
+            size, checksum = size + len(piece), crc32c(piece, checksum)
+    return ListedFile(size, checksum)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,28 +61,39 @@ class BackupMark:
         time_s: the moment that the backup shows, in seconds since 1970; 0 if the mark is corrupt.
         logs: the names of the directory's partitions, including that of the metadata log.
         replaced_epoch: the highest leader epoch of the data that a restore replaced; None in a backup.
+        files: what `barnabas backup` wrote, by relative path. Releases up to 0.12.0 list none.
     """
 
     time_s: int
     logs: tuple[str, ...] = ()
     replaced_epoch: int | None = None
+    files: dict[str, ListedFile] = field(default_factory=dict, hash=False)
 
     def encode(self) -> bytes:
-        return json.dumps({"version": _MARK_VERSION} | asdict(self), indent=0).encode() + b"\n"
+        fields = {
+            "version": _MARK_VERSION,
+            "time_s": self.time_s,
+            "logs": self.logs,
+            "replaced_epoch": self.replaced_epoch,
+            "files": {name: f"{listed.size} {listed.crc32c:08x}" for name, listed in self.files.items()},
+        }
+        return json.dumps(fields, indent=0).encode() + b"\n"
 
 
 def mark_paths(disk: Disk, root: str) -> list[str]:
-    """Return the copies of the mark that a directory has. The first one counts."""
+    """Return the copies of the mark that a directory has. The first one counts, unless it is corrupt."""
     return [f"{root}/{name}" for name in MARK_FILES if disk.exists(f"{root}/{name}")]
 
 
 def read_mark(disk: Disk, root: str) -> BackupMark | None:
     """Return a directory's mark, or None without one. A corrupt one still counts. Raises OSError."""
-    paths = mark_paths(disk, root)
-    if not paths:
-        return None
-    with closing(disk.open_readonly(paths[0])) as file:
-        return decode_mark(file.read_at(0, min(file.size(), _MARK_BYTES_MAX)))
+    mark = None
+    for path in mark_paths(disk, root):
+        with closing(disk.open_readonly(path)) as file:
+            mark = decode_mark(file.read_at(0, min(file.size(), _MARK_BYTES_MAX)))
+        if mark.time_s:
+            break
+    return mark
 
 
 def decode_mark(content: bytes) -> BackupMark:
@@ -79,8 +107,26 @@ def decode_mark(content: bytes) -> BackupMark:
             and 0 <= (epoch or 0) < _EPOCH_MAX
             and all(isinstance(name, str) and "/" not in name and parse_name(name) for name in logs)
         ):
-            return BackupMark(time_s=time_s, logs=tuple(logs), replaced_epoch=epoch)
+            if (files := _decode_files(fields.get("files", {}))) is not None:
+                return BackupMark(time_s=time_s, logs=tuple(logs), replaced_epoch=epoch, files=files)
     return BackupMark(time_s=0)
+
+
+def _decode_files(listed: object) -> dict[str, ListedFile] | None:
+    if not isinstance(listed, dict):
+        return None
+    files = {}
+    for name, entry in listed.items():
+        found = re.fullmatch(r"([0-9]{1,19}) ([0-9a-f]{8})", entry) if isinstance(entry, str) else None
+        if found is None or not is_listable(name):
+            return None
+        files[name] = ListedFile(int(found[1]), int(found[2], 16))
+    return files
+
+
+def is_listable(name: str) -> bool:
+    """Whether a relative path is of a kind that a backup lists. `cp BACKUP/*` omits its hidden files."""
+    return re.fullmatch(r"(?:[\w.-]+-[0-9]+/\.?)?\w[\w.-]{0,200}", name, re.ASCII) is not None
 
 
 def moment_text(time_s: int) -> str:

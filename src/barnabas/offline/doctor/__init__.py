@@ -12,10 +12,13 @@ A repair rebuilds derived files with the storage layer's own log recovery, which
     batches.py        scans a segment's batches, continuing after corruption
     indexes.py        compares index entries with the batches
     producers.py      transactions and producer snapshots
+    lost_markers.py   what lost offsets mean for open transactions
     epochs.py         leader epochs in batches and in their checkpoint
     remote.py         tiered storage
     findings.py       findings: location, cause, and what a repair loses
     planning.py       decides what a repair does to a partition
+    sources.py        collects lost batches from the quarantine and from a copy
+    named_copy.py     takes what else a copy has, or refuses to give it up
     repair.py         applies repairs in a crash-safe order
     restore.py        puts a copy of a partition in its place
     rewriting.py      rewrites a segment without its corrupt batches

@@ -1,7 +1,7 @@
 """Backs up the files that a repair changes, next to the data directory so that no broker loads them.
 
-Segment files are hard-linked if the file system allows it, because a repair replaces them and never modifies
-them. The small files are copied, because recovery writes to them in place.
+A segment is hard-linked at the moment that it leaves the log, because nothing writes to it from then on.
+A file that stays in the log and will change is copied. A segment that the repair leaves alone is not kept.
 """
 
 import os
@@ -11,6 +11,7 @@ from collections.abc import Callable
 from barnabas.system import file_calls
 
 LINKED_ENDINGS = (".log",)
+"""The files that `Backup.keep_leaving` is for."""
 
 
 class Backup:
@@ -28,7 +29,7 @@ class Backup:
         self.used = True
 
     def keep(self, path: str) -> None:
-        """Back up a file, unless it is already backed up or does not exist.
+        """Copy a file, unless it is already backed up or does not exist.
 
         Raises:
             OSError: the backup failed, so the caller must not change anything.
@@ -36,15 +37,21 @@ class Backup:
         path = file_calls.literal(path)
         if path in self._kept or not os.path.exists(path):
             return
+        self._copy(path, self._backup_path(path))
+        self._kept.add(path)
+
+    def keep_leaving(self, path: str) -> None:
+        """Durably back up a file that the caller takes out of the log next. Raises as `keep`."""
+        path = file_calls.literal(path)
+        if path in self._kept or not os.path.getsize(path):
+            return
         copy = self._backup_path(path)
-        if path.endswith(LINKED_ENDINGS):
-            try:
-                os.link(path, copy)
-            except OSError:
-                self._copy(path, copy)
-        else:
+        try:
+            os.link(path, copy)
+        except OSError:
             self._copy(path, copy)
         self._kept.add(path)
+        file_calls.sync_directory(os.path.dirname(copy))
 
     def move(self, path: str) -> None:
         """Move a file or directory into the backup.
@@ -54,7 +61,7 @@ class Backup:
         """
         path = file_calls.literal(path)
         if path in self._kept:
-            os.unlink(path)  # a rename onto its own hard link would do nothing
+            os.unlink(path)
         else:
             os.rename(path, self._backup_path(path))
         file_calls.sync_directory(os.path.dirname(path))

@@ -1,16 +1,19 @@
 """Turns the survey of a segment (`storage/repair/survey.py`) into findings, and checks records too."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, Patch, Severity
+from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.loading.segment_check import is_flipped_at
-from barnabas.storage.repair.survey import Damage, Survey, next_sound_batch
+from barnabas.storage.repair.replacement import base_offset_of
+from barnabas.storage.repair.survey import NO_END, Damage, Survey, next_sound_batch
 from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 from barnabas.storage.verifier import Verifier
-from barnabas.system.disk import DiskFile
+from barnabas.system.disk import Disk, DiskFile
 
 
 @dataclass(slots=True, kw_only=True)
@@ -115,6 +118,29 @@ class SegmentScan:
             and not is_flipped_at(file, damage.position, damage.first_offset)
             and all(_only_fills_zeros(file, patch) for patch in damage.patches)
         )
+
+
+def records_in(disk: Disk, segments: Sequence[str], offsets: range) -> Iterator[tuple[BatchHeader, bytes]]:
+    """Yield the sound batches that overlap a range, except those that replace lost ones. Raises OSError."""
+    bases = [base_offset_of(path) for path in segments]
+    for path, base, limit in zip(segments, bases, [*bases[1:], NO_END], strict=False):
+        if limit <= offsets.start or base >= offsets.stop:
+            continue
+        with closing(disk.open_readonly(path)) as file:
+            verifier = Verifier(file.read_at, file.size(), next_offset=base, limit=limit)
+            survey = Survey(verifier, end_offset=None, has_gaps=True)
+            for position, header, content in survey:
+                if header.base_offset >= offsets.stop:
+                    break
+                is_guessed = any(
+                    one.position == position and not one.is_certain for one in survey.damage[-1:]
+                )
+                if (
+                    header.next_offset > offsets.start
+                    and not is_guessed
+                    and not replaces_lost_records(header)
+                ):
+                    yield header, bytes(content)
 
 
 def _only_fills_zeros(file: DiskFile, patch: Patch) -> bool:

@@ -6,9 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from barnabas.base.uuids import METADATA_TOPIC_ID
+from barnabas.cluster.last_run import LastRun, read_last_run
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT
 from barnabas.metadata.log_replay import known_end
 from barnabas.metadata.snapshots import list_snapshots
+from barnabas.offline.doctor.backup_mark import listed_files, listed_segments
 from barnabas.offline.doctor.cluster import Cluster, cluster_in_lock_file
 from barnabas.offline.doctor.epochs import is_as_written
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
@@ -21,7 +23,8 @@ from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FI
 from barnabas.storage.letter_case import as_in_metadata
 from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.verdict import Evidence
-from barnabas.storage.log_notes import suspect_facts
+from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.log_notes import UNTIERED, suspect_facts
 from barnabas.storage.partition_directory import FSCK_DIRECTORY, parse_name
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -133,6 +136,9 @@ def partitions_to_examine(
 ) -> Iterator[PartitionToExamine]:
     """Yield the partitions to examine, and record findings for the other subdirectories."""
     of_root = report.evidence(disk, logs_move=len(cluster.properties) > 1)
+    last_run = read_last_run(LogDirectory(disk, report.path)) if cluster.metadata_root is None else LastRun()
+    is_untiered = not last_run.may_tier and cluster_in_lock_file(disk, report.path, last_run.broker_epoch)
+    listed = listed_segments(listed_files(disk, report.path, cluster.metadata_root or report.path))
     for name in disk.list_dir(report.path):
         path = f"{report.path}/{name}"
         if not disk.is_dir(path):
@@ -162,7 +168,9 @@ def partitions_to_examine(
         cleaned = report.offsets.get(checkpoint_file.CLEANER_OFFSET_FILE, {})
         starts = report.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
         _check_known(disk, report, cluster, key, path)
-        config = cluster.log_config(key.topic, suspect_facts(disk, path))
+        config = cluster.log_config(
+            key.topic, [*suspect_facts(disk, path), *([UNTIERED] if is_untiered else [])]
+        )
         evidence = Evidence(compacted=True) if leaving else of_root.of(key, config)
         unsynced_from = None if report.clean else evidence.scan_from
         if is_metadata:
@@ -182,6 +190,8 @@ def partitions_to_examine(
             evidence=evidence,
             last_run=None if is_metadata or leaving else cluster.last_run(report.path),
             unsynced_from=unsynced_from,
+            keeps_start=bool(last_run.incarnations),
+            listed_segments=listed.get(name, ()),
         )
 
 

@@ -165,7 +165,7 @@ def examine_locked(
         }
         compare_checkpoints(root, logs, live=live, cluster=found.cluster)
         reported = {finding.file for finding in root.findings if finding.kind == "missing-log"}
-        of_mark = compare_mark(disk, root.path, found.cluster.image)
+        of_mark = compare_mark(disk, root.path, found.cluster.image, found.cluster.metadata_root)
         root.findings += [finding for finding in of_mark if finding.file not in reported]
         # A log that is in another directory has moved.
         elsewhere = {f"{root.path}/{target.name}" for target, _ in found.partitions}

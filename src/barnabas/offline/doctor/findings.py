@@ -7,12 +7,17 @@ from typing import Any
 
 from barnabas.storage.batch_repair import Patch as Patch  # noqa: PLC0414 - re-exported
 from barnabas.storage.loading.verdict import Evidence, Verdict
+from barnabas.storage.repair.survey import LOG_START
 
 FINDINGS_PER_PARTITION_MAX = 10_000
 """Bounds the memory used when a disk returns garbage."""
 
-MISSING_START = "missing-start"
-"""The kind of finding for lost offsets before a compacted log's first batch. No repair truncates there."""
+MISSING_START = LOG_START
+"""The kind of finding for offsets that are missing at a log's start. No repair truncates there."""
+
+
+class CannotRepairError(Exception):
+    """The repair stopped. Another repair continues from any changes that it made."""
 
 
 class Severity(Enum):
@@ -47,12 +52,15 @@ class Loss:
     Attributes:
         first_offset, last_offset: inferred from the adjacent batches; -1 if unknown.
         records: the number of offsets in that range; -1 if unknown.
+        hidden_records: intact records that `read_committed` consumers may lose too, because the marker that
+            committed them may be in that range.
     """
 
     first_offset: int = -1
     last_offset: int = -1
     records: int = 0
     size_bytes: int = 0
+    hidden_records: int = 0
 
     @property
     def is_nothing(self) -> bool:
@@ -74,7 +82,8 @@ class Finding:
         end: the byte position after the corrupt range; only for batches.
         leader_epoch: the epoch in effect at the corrupt batches; -1 if unknown.
         patches: for RESTORE.
-        markers: for DROP, the abort markers that must stay, or aborted records would become visible.
+        markers: for DROP, the transaction markers that must stay, or the transactions' outcomes could change.
+        gap: for a torn end that intact batches follow, its corrupt part. `loss` includes those batches.
     """
 
     severity: Severity
@@ -89,6 +98,7 @@ class Finding:
     leader_epoch: int = -1
     patches: tuple[Patch, ...] = ()
     markers: tuple[bytes, ...] = ()
+    gap: Loss | None = None
 
     @property
     def starts_repair(self) -> bool:
@@ -111,6 +121,7 @@ class Finding:
                 "last_offset": self.loss.last_offset,
                 "records": self.loss.records,
                 "bytes": self.loss.size_bytes,
+                "hidden_records": self.loss.hidden_records,
             },
         }
 

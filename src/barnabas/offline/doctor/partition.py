@@ -16,6 +16,7 @@ from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan
 from barnabas.offline.doctor.epochs import check_epoch_file
 from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.indexes import abort_findings, index_findings
+from barnabas.offline.doctor.lost_markers import LostMarkers
 from barnabas.offline.doctor.metadata_files import check_metadata_files
 from barnabas.offline.doctor.producers import ProducerTracker
 from barnabas.offline.doctor.rewriting import REBUILD_MARKER
@@ -23,12 +24,13 @@ from barnabas.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
 from barnabas.storage import log_notes, quarantine
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
-from barnabas.storage.indexes.aborts_check import AbortsCheck, stored_aborts
+from barnabas.storage.indexes.aborts_check import AbortsCheck
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
 from barnabas.storage.loading.directory_check import differs_in_one
 from barnabas.storage.loading.evidence import lost_segments, unsynced_snapshots, with_own_evidence
+from barnabas.storage.loading.missing_start import sort_early_segments, still_missing, stored_range
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import (
     Evidence,
@@ -38,8 +40,8 @@ from barnabas.storage.loading.verdict import (
     State,
     has_gap,
     judge,
+    lost_start,
 )
-from barnabas.storage.log import HOLE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -49,7 +51,7 @@ from barnabas.storage.partition_metadata import (
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.quarantined import batches_only_in, old_log
 from barnabas.storage.repair.replacement import quarantined_segments, segments_in
-from barnabas.storage.repair.survey import missing
+from barnabas.storage.repair.survey import LOG_END, missing
 from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
@@ -58,15 +60,23 @@ from barnabas.storage.segment import (
     SEGMENT_SUFFIXES,
     TIME_INDEX_SUFFIX,
     TRANSACTION_INDEX_SUFFIX,
+    file_stem,
 )
 from barnabas.storage.segment_files import DELETED_SUFFIX
 from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX, is_left_by_restore, is_offset
+from barnabas.storage.verifier import epoch_at
 from barnabas.system.disk import Disk
 
 EVERYTHING = 2**63 - 1
 METADATA_TOPIC = "__cluster_metadata"
 QUARANTINE = "quarantine"
-_NOTES = log_notes.SYNCED_FILE, log_notes.SEGMENTS_FILE, log_notes.COPYING_FILE, log_notes.DAMAGED_FILE
+_NOTES = (
+    log_notes.SYNCED_FILE,
+    log_notes.SEGMENTS_FILE,
+    log_notes.COPYING_FILE,
+    log_notes.DAMAGED_FILE,
+    log_notes.MISSING_START_FILE,
+)
 _METADATA_FILES = re.compile(
     r"\d{20}-\d{10}\.checkpoint(\.part|\.deleted)?|bootstrap\.checkpoint|quorum-state"
 )
@@ -86,6 +96,8 @@ class PartitionToExamine:
         evidence: from the log directory; by default it is made of the fields above.
         last_run: see `log_notes.read_synced`.
         unsynced_from: without a clean shutdown, the offset from which startup rebuilds the derived files.
+        keeps_start: it is a replica in a cluster; see `OpeningLog.keeps_start`.
+        listed_segments: the base offsets of the segments with records that it had in a backup.
     """
 
     path: str
@@ -100,6 +112,8 @@ class PartitionToExamine:
     evidence: Evidence | None = None
     last_run: int | None = None
     unsynced_from: int | None = None
+    keeps_start: bool = False
+    listed_segments: Sequence[int] = ()
 
     @property
     def name(self) -> str:
@@ -283,12 +297,17 @@ class _Examination:
             )
         self._findings = log_notes.read_findings(disk, target.path)
         self._lost_segments = [] if target.live else lost_segments(disk, target.path, names)
+        self._lost_segments += sorted(set(target.listed_segments).difference(files.bases))
+        self._markers = LostMarkers(disk, target.path, names, self._producers, is_clean=self._evidence.clean)
+        self._hidden_by_cut = self._hole_end = 0
         self._ends: list[SegmentEnd] = []
         self._ends_corrupt = False  # the last segment read does, which a finding covers
 
     def run(self) -> None:
         report, bases = self._report, self._files.bases
         report.log_start_offset = report.log_end_offset = self._next_offset
+        if bases:
+            self._check_start()
         for number, base in enumerate(bases):
             limit = bases[number + 1] if number + 1 < len(bases) else None
             self._segment(base, limit)
@@ -298,13 +317,25 @@ class _Examination:
         self._check_snapshot_exists()
         if not self._target.live:
             self._judge(entries[0][1] if entries else None)
-        report.cut_loss = self._cut_loss()
+        report.findings = [self._with_whole_cost(finding) for finding in report.findings]
+        if self._first_corruption is not None:
+            report.cut_loss = replace(
+                self._cut_loss(self._first_corruption), hidden_records=self._hidden_by_cut
+            )
+
+    def _with_whole_cost(self, finding: Finding) -> Finding:
+        """Return a finding with what its repair takes from consumers besides the corrupt batches."""
+        if finding.severity is Severity.NOTE and finding.fix is Fix.DROP:
+            return replace(finding, gap=finding.loss, loss=self._cut_loss(finding))
+        return (
+            self._markers.resolve(finding) if finding.fix is Fix.DROP or finding.kind == LOG_END else finding
+        )
 
     def _segment(self, base: int, limit: int | None) -> None:
         target, report = self._target, self._report
         stem = f"{target.path}/{base:020d}"
         path = stem + LOG_SUFFIX
-        if base != self._next_offset:
+        if base != self._next_offset and base >= self._hole_end:
             self._between_segments(path, base)
         known_findings, contiguous, due = len(report.findings), True, base
         is_finished, index_paths = (
@@ -320,9 +351,6 @@ class _Examination:
         with closing(self._disk.open_readonly(path)) as file:
             scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()
             for batch in scan:
-                if batch.position == 0:
-                    self._before_first_batch(path, base, batch.header.base_offset)
-                    known_findings = len(report.findings)  # startup opens a log that lacks its first offsets
                 self._collect_findings(scan)
                 self._batch(batch, base, path)
                 contiguous, due = contiguous and batch.header.base_offset == due, batch.header.next_offset
@@ -372,18 +400,50 @@ class _Examination:
             self._add_flaw(replace(found, severity=Severity.DAMAGE, file=path, cause=cause))
         elif self._ends_corrupt:
             return
-        elif is_lost or (due, 0 if size else HOLE) in self._findings:  # as the running broker has found
+        elif is_lost or (due, 0) in self._findings:  # as the running broker has found
             gap = replace(missing(size, due, base, "offset-gap"), cause=cause)
             self._add_flaw(finding_of(gap, before.path, self._synced_to()))
         elif not self._target.compacted:
             self._add_flaw(replace(found, cause=f"{cause}, as after compaction"))
 
-    def _before_first_batch(self, path: str, base: int, first_offset: int) -> None:
-        """Report missing first segments, once compaction has merged their empty stand-in with later ones."""
-        if first_offset > max(base, self._evidence.deleted_to) and (base, HOLE) in self._findings:
-            cause = f"offsets {base} to {first_offset - 1} are missing at its start"
-            gap = replace(missing(0, base, first_offset, MISSING_START), cause=cause)
-            self._add_flaw(finding_of(gap, path, EVERYTHING))  # only synced data is compacted
+    def _check_start(self) -> None:
+        """Report the stored range of missing offsets, and the segments before the log start offset."""
+        disk, path, bases, evidence = self._disk, self._target.path, self._files.bases, self._evidence
+        stored = stored_range(disk, path, sorted(self._files.names), bases)
+        start, unwanted = sort_early_segments(disk, path, bases, stored, evidence)
+        for base in unwanted:
+            cause = f"was put before the log start offset {start}, and startup quarantines it"
+            self._report.add(_leftover(self._target, f"{base:020d}{LOG_SUFFIX}", cause))
+        if start < evidence.deleted_to:
+            cause = f"offsets {start} to {evidence.deleted_to - 1} are back, and startup serves them again"
+            self._report.add(Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause))
+            return
+        offsets = still_missing(disk, path, bases, stored, evidence.deleted_to)
+        if offsets and offsets.stop <= evidence.deleted_to:
+            cause = (
+                "their segments were missing, so the log starts after them; put them back, or use --copy-from"
+            )
+            self._add_missing_start(offsets, cause, Severity.NOTE)
+        elif offsets and bases[0] <= offsets.start:
+            cause = f"offsets {offsets.start} to {offsets.stop - 1} are missing at its start"
+            self._add_missing_start(
+                offsets, cause, Severity.DAMAGE, file=file_stem(path, bases[0]) + LOG_SUFFIX
+            )
+            self._next_offset = self._hole_end = offsets.stop
+            self._producers.mark_uncertain()
+
+    def _add_missing_start(self, offsets: range, cause: str, severity: Severity, file: str = "") -> None:
+        self._report.add(
+            Finding(
+                severity=severity,
+                kind=MISSING_START,
+                file=file or self._target.path,
+                offset=offsets.start,
+                cause=cause,
+                leader_epoch=epoch_at(self._epochs, offsets.start)[0],
+                loss=Loss(first_offset=offsets.start, last_offset=offsets.stop - 1, records=len(offsets)),
+            )
+        )
 
     def _synced_to(self) -> int:
         if self._target.live:
@@ -399,25 +459,15 @@ class _Examination:
         scan.findings.clear()
 
     def _add_flaw(self, found: Finding) -> None:
-        markers = self._lost_markers(found.loss) if found.fix is Fix.DROP else ()
+        is_first = self._first_corruption is None and found.fix in (Fix.CUT, Fix.DROP)
+        if is_first:
+            self._hidden_by_cut = self._markers.open_records()
+        markers = self._markers.lost(found.loss, max(self._epoch, 0)) if found.fix is Fix.DROP else ()
         self._report.add(finding := replace(found, leader_epoch=self._epoch, markers=markers))
         if finding.fix is not Fix.RESTORE:
             self._producers.mark_uncertain()
-        if finding.fix in (Fix.CUT, Fix.DROP) and finding.kind != MISSING_START:
-            self._first_corruption = self._first_corruption or finding
-
-    def _lost_markers(self, loss: Loss) -> tuple[bytes, ...]:
-        """Return the abort markers among lost offsets that a transaction index still shows."""
-        names = sorted(name for name in self._files.names if name.endswith(TRANSACTION_INDEX_SUFFIX))
-        stored = (
-            one for name in names for one in stored_aborts(self._disk, f"{self._target.path}/{name}")[0]
-        )
-        lost = {
-            one.last_offset: one for one in stored if loss.first_offset <= one.last_offset <= loss.last_offset
-        }
-        return tuple(
-            filter(None, (self._producers.abort(lost[at], max(self._epoch, 0)) for at in sorted(lost)))
-        )
+        if is_first:
+            self._first_corruption = finding
 
     def _with_lost_end(self, finding: Finding) -> Finding:
         """Return a corrupt tail's finding with DROP in place of CUT, so the repair keeps the log end offset.
@@ -449,6 +499,8 @@ class _Examination:
         self._report.records += header.records_count
         self._producers.batch(batch, segment_base)
         if header.is_transactional:
+            if header.producer_id >= 0:
+                self._markers.batch(batch)
             with suppress(ApiError):  # another type of control record
                 self._aborts.batch(header, batch.content)
         if self._decode is not None and not header.is_control:
@@ -522,11 +574,14 @@ class _Examination:
         if (start := report.verdict.lost_from) is not None:
             cause = f"the log should start there, but its first segment begins at {first}"
             severity = Severity.DAMAGE if report.verdict.problem else Severity.NOTE
-            self._add_loss("log-start", start, report.log_start_offset, cause, severity)
+            self._add_missing_start(range(start, report.log_start_offset), cause, severity)
+        elif target.keeps_start and (start := lost_start(files, replace(evidence, tiered=False))) is not None:
+            cause = f"its first segment begins at {first}, which is right only if the topic is tiered"
+            self._add_missing_start(range(start, report.log_start_offset), cause, Severity.NOTE)
         # A corrupt end has its own finding.
         if report.written_end_offset <= end and max(end, evidence.log_start) < known_end:
             cause = f"the log ends there, but was synced up to {known_end}"
-            self._add_loss("log-end", end, max(known_end, evidence.high_watermark), cause)
+            self._add_lost_end(end, max(known_end, evidence.high_watermark), cause)
         elif report.verdict.start < evidence.log_start <= end:
             report.add(
                 Finding(
@@ -541,19 +596,18 @@ class _Examination:
             cause = report.verdict.reason
             report.add(Finding(severity=Severity.DAMAGE, kind="log", file=target.path, cause=cause))
 
-    def _add_loss(
-        self, kind: str, first: int, end: int, cause: str, severity: Severity = Severity.DAMAGE
-    ) -> None:
+    def _add_lost_end(self, first: int, end: int, cause: str) -> None:
+        loss = Loss(first_offset=first, last_offset=end - 1, records=end - first)
         self._report.add(
             Finding(
-                severity=severity,
-                kind=kind,
+                severity=Severity.DAMAGE,
+                kind=LOG_END,
                 file=self._target.path,
                 offset=first,
                 cause=cause,
                 leader_epoch=self._epoch,
-                loss=(loss := Loss(first_offset=first, last_offset=end - 1, records=end - first)),
-                markers=self._lost_markers(loss) if kind == "log-end" else (),
+                loss=loss,
+                markers=self._markers.lost(loss, max(self._epoch, 0)),
             )
         )
 
@@ -582,9 +636,8 @@ class _Examination:
         target = self._target
         return None if target.clean and not target.live else max(target.recovery_point or 0, 0)
 
-    def _cut_loss(self) -> Loss:
-        first = self._first_corruption
-        if first is None or first.offset is None:
+    def _cut_loss(self, first: Finding) -> Loss:
+        if first.offset is None:
             return Loss()
         size = 0
         for base in self._files.bases:

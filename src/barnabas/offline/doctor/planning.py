@@ -13,10 +13,13 @@ from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Partit
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.offline.doctor.rewriting import SegmentRewrite
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
+from barnabas.storage import log_notes
 from barnabas.storage.loading.verdict import State
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.replacement import base_offset_of, segments_in
-from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, file_stem
+from barnabas.storage.repair.survey import LOG_END
+from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, SEGMENT_SUFFIXES, file_stem
+from barnabas.storage.swap_files import OFFSET_DIGITS, is_offset
 from barnabas.system.disk import Disk
 
 _SCHEMAS_TOPIC = "_schemas"
@@ -31,6 +34,7 @@ class Plan:
 
     Attributes:
         removed: the segments to quarantine, in this order.
+        torn: the segment that log recovery will truncate in place, if any.
         known_end: the offset that the log is then known to reach, if the operator has agreed to lower it.
         log_start: the log start offset to checkpoint, if it changes.
         rebuild: no damage remains, so log recovery can rebuild the derived files.
@@ -47,6 +51,15 @@ class Plan:
     rebuild: bool = True
     topic_id: bytes | None = None
     is_older_copy: bool = False
+    torn: list[str] = field(default_factory=list)
+
+    @property
+    def puts_back(self) -> bool:
+        """Whether the log gets older records, or the metadata older configs."""
+        if self.target.topic == METADATA_TOPIC:
+            return self.known_end is not None
+        dropped = ((rewrite, one) for rewrite in self.rewrites for one in rewrite.dropped)
+        return self.is_older_copy or any(one.loss.first_offset in rewrite.batches for rewrite, one in dropped)
 
 
 def plan_repair(
@@ -70,21 +83,18 @@ def plan_repair(
             return None
         mode = "lossless"
     verdict, findings = report.verdict, report.findings
-    if mode == "truncate":
-        findings = [finding for finding in findings if finding.kind != MISSING_START]
+    batches, deleted_to = batches or {}, report.evidence.deleted_to if report.evidence else 0
     is_foreign = (
         any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
     )
     if verdict is None or is_foreign or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
-    if (
-        not recover
-        and verdict.state is not State.DAMAGED
-        and not batches
-        and not any(f.kind == "log-start" and f.severity is Severity.DAMAGE for f in findings)
-        and not any(finding.starts_repair for finding in fixable)
-    ):
+    losses = _losses_at_the_ends(target, report, batches, scope if mode == "drop-batches" else None)
+    has_work = (
+        batches or any(f.kind == MISSING_START for f in losses) or any(f.starts_repair for f in fixable)
+    )
+    if not (recover or has_work or verdict.state is State.DAMAGED):
         return None
     plan = Plan(target=target, report=report, set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE])
     if any(finding.kind == "partition-metadata" for finding in fixable):
@@ -93,22 +103,19 @@ def plan_repair(
     if is_noted or verdict.start < target.log_start_offset <= report.log_end_offset:
         plan.log_start = verdict.start
     segments = segments_in(disk, target.path)
-    changes = _Changes(disk, plan, segments, batches or {})
-    losses = [
-        f
-        for f in findings
-        if f.kind in ("log-start", "log-end")
-        and (f.severity is Severity.DAMAGE or f.offset in changes.batches)
-    ]
+    changes = _Changes(disk, plan, segments, batches)
+    if target.keeps_start and segments:  # the indexes of lost first segments would keep it from opening
+        plan.set_aside += _indexes_before(disk, target.path, base_offset_of(segments[0]))
     losses += [finding for finding in report.damage if finding.severity is Severity.DAMAGE]
-    plan.is_older_copy = mode == "lossless" and _is_older_copy(disk, target, report)
+    is_older = is_older_copy(disk, target, report)
+    plan.is_older_copy = mode == "lossless" and is_older and any(f.offset not in batches for f in losses)
     if target.topic == METADATA_TOPIC:
         losses = changes.restart_at_snapshot(losses)
     if mode == "truncate":
-        changes.truncate([loss for loss in losses if loss.kind != MISSING_START])
+        changes.truncate(losses)
     else:
-        may_drop = plan.is_older_copy or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
-        deleted_to = report.evidence.deleted_to if report.evidence else 0
+        may_drop = mode == "drop-batches" and target.topic != METADATA_TOPIC
+        may_drop |= plan.is_older_copy
         for loss in losses:
             is_given_up = may_drop and scope.may_drop(loss, deleted_to)
             if not ((is_given_up or loss.loss.first_offset in changes.batches) and changes.drop(loss)):
@@ -117,16 +124,44 @@ def plan_repair(
     return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None
 
 
-def _is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> bool:
-    """Whether a standalone broker's log is as a clean shutdown left it, but shorter than its checkpoint."""
-    kinds = {f.kind for f in report.findings if f.severity is not Severity.NOTE} - {"leftover", "checkpoint"}
-    names = disk.list_dir(target.path)
-    ends_with_snapshot = max(snapshots.offsets_in(names), default=0) == report.log_end_offset
-    has_orphans = any(f.cause == "belongs to no segment" for f in report.findings)
+def _losses_at_the_ends(
+    target: PartitionToExamine, report: PartitionReport, batches: Batches, to_drop: Scope | None
+) -> list[Finding]:
+    """Return the missing start and end that a repair must deal with.
+
+    A replica opens without its first offsets. It keeps asking the other replicas for them, unless a copy has
+    them or they are within `to_drop`.
+    """
+    losses, deleted_to = [], report.evidence.deleted_to if report.evidence else 0
+    for finding in (one for one in report.findings if one.kind in (MISSING_START, LOG_END)):
+        is_needed = finding.severity is Severity.DAMAGE
+        if finding.kind == MISSING_START and target.keeps_start:
+            is_needed &= to_drop is not None and to_drop.may_drop(finding, deleted_to)
+        if is_needed or finding.offset in batches:
+            losses.append(finding)
+    return losses
+
+
+def is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> bool:
+    """Whether a standalone log is as a shutdown or a backup left it, but shorter than its checkpoint."""
+    kinds = {f.kind for f in report.findings if f.severity in (Severity.DAMAGE, Severity.START)}
     is_clean = report.evidence is not None and report.evidence.clean and target.topic_id is not None
-    return (
-        kinds == {"log-end"} and is_clean and ends_with_snapshot and report.segments > 0 and not has_orphans
-    )
+    has_orphans = any(f.cause == "belongs to no segment" for f in report.findings)
+    if kinds != {LOG_END} or not is_clean or not report.segments or has_orphans:
+        return False
+    # A shutdown leaves a producer snapshot at the log's end, and a running broker's backup notes that end.
+    newest = max(snapshots.offsets_in(disk.list_dir(target.path)), default=0)
+    noted = log_notes.read_synced(disk, target.path, log_notes.NO_RUN)
+    return max(newest, noted.end if noted else 0) == report.log_end_offset
+
+
+def _indexes_before(disk: Disk, path: str, base_offset: int) -> list[str]:
+    indexes = (name for name in disk.list_dir(path) if name[OFFSET_DIGITS:] in SEGMENT_SUFFIXES)
+    return [
+        f"{path}/{name}"
+        for name in indexes
+        if is_offset(name[:OFFSET_DIGITS]) and base_offset_of(name) < base_offset
+    ]
 
 
 class _Changes:
@@ -137,18 +172,27 @@ class _Changes:
         self._plan = plan
         self._segments = segments
         self.batches = batches
+        self._first_path: str | None = None  # the segment that gets the offsets before the first batch
         self._ends: dict[str, int] = {}
         self._dropped: dict[str, list[Finding]] = {}
 
     def drop(self, loss: Finding) -> bool:
         """Replace lost offsets without using them again; return whether that is possible."""
         plan, last_offset = self._plan, loss.loss.last_offset
-        if loss.kind == "log-start" or not self._segments:
-            if loss.loss.first_offset in self.batches:
-                path = file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
-                self._dropped[path] = [replace(loss, file=path, position=0, end=0)]
-            else:
+        if loss.kind == MISSING_START or not self._segments:
+            if loss.file in self._segments:
+                self._first_path = loss.file
+            elif loss.loss.first_offset in self.batches or (plan.target.keeps_start and self._segments):
+                self._first_path = (
+                    self._first_path or file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
+                )
+            if self._first_path is None:
                 plan.log_start = last_offset + 1
+            elif last_offset - base_offset_of(self._first_path) >= RELATIVE_OFFSET_MAX:
+                return False
+            else:
+                at_start = replace(loss, file=self._first_path, position=0, end=0)
+                self._dropped.setdefault(self._first_path, []).append(at_start)
         elif loss.fix is Fix.CUT:
             self._ends[loss.file] = loss.position or 0
         else:
@@ -161,10 +205,12 @@ class _Changes:
         return True
 
     def truncate(self, losses: Sequence[Finding]) -> None:
-        """End the log at its first loss. One before the first segment only moves the log start."""
+        """End the log at its first loss that no copy replaces. A missing start only moves the log start."""
         plan = self._plan
         for loss in sorted(losses, key=lambda one: one.offset or 0):
-            if loss.kind == "log-start":
+            if loss.loss.first_offset in self.batches and self.drop(loss):
+                continue
+            if loss.kind == MISSING_START:
                 plan.log_start = loss.loss.last_offset + 1
                 continue
             if loss.kind != "log-end":
@@ -209,12 +255,11 @@ class _Changes:
             if finding.fix is Fix.RESTORE:
                 patches.setdefault(finding.file, []).extend(finding.patches)
         plan.rewrites = [replace(one, patches=patches.get(one.path, ())) for one in plan.rewrites]
-        # Recovery truncates a torn segment in place, so it must not stay a hard link to its backup.
-        torn = [f.file for f in plan.report.damage if f.severity is Severity.NOTE and plan.rebuild][:1]
+        plan.torn = [f.file for f in plan.report.damage if f.severity is Severity.NOTE and plan.rebuild][:1]
         plan.rewrites += [
             SegmentRewrite(
                 path=path, patches=patches.get(path, ()), dropped=self._dropped.get(path, ()),
                 end=self._ends.get(path), batches=self.batches,
             )
-            for path in sorted({*patches, *self._ends, *self._dropped, *torn} - set(plan.removed))
+            for path in sorted({*patches, *self._ends, *self._dropped} - set(plan.removed))
         ]  # fmt: skip

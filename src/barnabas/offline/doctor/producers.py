@@ -3,7 +3,7 @@
 It uses the storage layer's `ProducerStates`, so the rules for batches and markers exist only once.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from barnabas.base.errors import ApiError
@@ -68,6 +68,20 @@ class ProducerTracker:
             control_type=ControlType.ABORT, coordinator_epoch=max(state.coordinator_epoch, 0),
             producer_id=entry.producer_id, producer_epoch=state.epoch, timestamp=state.last_timestamp,
             base_offset=entry.last_offset, partition_leader_epoch=leader_epoch,
+        )  # fmt: skip
+
+    def committer(self, producer_id: int, leader_epoch: int) -> Callable[[int], bytes]:
+        """Return a function that builds the commit marker of the open transaction, given an offset."""
+        state = self._states.producers[producer_id]
+        producer_epoch, coordinator_epoch, timestamp = (
+            state.epoch,
+            state.coordinator_epoch,
+            state.last_timestamp,
+        )
+        return lambda offset: build_end_txn_batch(
+            control_type=ControlType.COMMIT, coordinator_epoch=max(coordinator_epoch, 0),
+            producer_id=producer_id, producer_epoch=producer_epoch, timestamp=timestamp, base_offset=offset,
+            partition_leader_epoch=leader_epoch,
         )  # fmt: skip
 
     def mark_uncertain(self) -> None:

@@ -6,7 +6,7 @@ A recovery point is lowered only for a truncation that the operator has asked fo
 
 If the repair is interrupted, a marker in each affected log makes the next startup or repair scan all of it.
 
-A second repair finds nothing to do.
+The result is what a new examination then finds. A second repair finds nothing to do.
 """
 
 import os
@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from barnabas.base.clock import SystemClock
@@ -21,16 +22,19 @@ from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
 from barnabas.metadata.formatting import META_PROPERTIES, write_meta_properties
-from barnabas.offline.doctor.backup import Backup, free_name
+from barnabas.offline.doctor.backup import LINKED_ENDINGS, Backup, free_name
+from barnabas.offline.doctor.backup_mark import BACKUP_FILE, unlist
+from barnabas.offline.doctor.batches import records_in
 from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
+from barnabas.offline.doctor.findings import CannotRepairError as CannotRepairError  # noqa: PLC0414 - re-exported
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
+from barnabas.offline.doctor.named_copy import NamedCopy
 from barnabas.offline.doctor.partition import (
     EVERYTHING,
     METADATA_TOPIC,
     QUARANTINE,
     PartitionToExamine,
-    examine_partition,
 )
 from barnabas.offline.doctor.planning import Batches, Plan, plan_repair
 from barnabas.offline.doctor.rewriting import (
@@ -45,6 +49,7 @@ from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.expiry_hold_file import HOLD_FILE, hold_notice, request_hold
 from barnabas.storage.loading.evidence import mark_suspect
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -67,12 +72,9 @@ Partitions = Sequence[tuple[PartitionToExamine, PartitionReport]]
 
 _BYTES_MAX = 2**31 - 1
 _PARTS_SHOWN_MAX = 10
+_OF_REMOTE_TIER = "remote-object", "remote-tier"
 _FILE_TIME_STEP_S = 2
 """The coarsest resolution of modification times."""
-
-
-class CannotRepairError(Exception):
-    """The repair stopped. Another repair continues from any changes that it made."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,6 +102,12 @@ class Repaired:
     def record(self, path: str, what: str) -> None:
         self.actions.append(Action(path=path, what=what))
 
+    def hold_expiry(self, disk: Disk, root: str) -> None:
+        """Keep what is about to be put back from expiring at the next startup. Raises OSError."""
+        if all(action.path != f"{root}/{HOLD_FILE}" for action in self.actions):
+            path = request_hold(disk, root)
+            self.record(path, hold_notice(path))
+
 
 def repair(
     found: Examination,
@@ -110,29 +118,40 @@ def repair(
     restored: str | None = None,
     continued: Collection[str] = (),
     scope: Scope = UNLIMITED,
+    copies: Mapping[str, str] | None = None,
+    jobs: int = 1,
 ) -> Repaired:
     """Back up the affected files, then apply the repairs that `mode` allows.
 
     Args:
-        found: an examination that still holds the directories' locks.
+        found: an examination that still holds the directories' locks. It has the new state afterwards.
         mode: "lossless", "drop-batches" or "truncate".
         backup_to: the directory for backups; None puts each next to its data directory.
         batches: by partition directory, those of another copy that replace lost ones.
         restored: the directory of a partition that may drop batches whatever the mode.
         continued: directories whose log continues from its quarantine, although no copy was interrupted.
+        copies: by partition directory, a copy of it that may have its lost batches.
+        jobs: how many processes examine the result.
 
     Raises:
         CannotRepairError, OSError: the repair failed. The error's notes list the changes made so far.
     """
     disk = OsDisk()
     done, staged = Repaired(), dict(batches or {})
+    of_remote = {
+        report.path: [f for f in report.findings if f.kind in _OF_REMOTE_TIER]
+        for _, report in found.partitions
+    }
     try:
         if _repair_metadata(disk, found, mode, backup_to, done, scope=scope):
             examine_locked(found, jobs=1)  # the topics' ids and configs are known now
         if _put_back(disk, found, continued, backup_to, done, scope=scope):
             examine_locked(found, jobs=1)
         for target, report in found.partitions:
-            if target.path not in staged:
+            if copy := (copies or {}).get(target.path):
+                staged[target.path] = taken = stage_lost(disk, found, target, report, copy)
+                NamedCopy(disk, found, (target, report), copy, taken).take_rest(mode, scope, done.record)
+            elif target.path not in staged:
                 is_wanted = mode != "truncate" and scope.has(target.name)
                 staged[target.path] = stage_lost(disk, found, target, report, None) if is_wanted else {}
         for root in found.roots:
@@ -155,12 +174,20 @@ def repair(
             error.add_note(f"the original files are in {copy}; repair again before you start the broker")
         raise
     finally:
-        for path, _, _ in (one for lost in staged.values() for places in lost.values() for one in places):
-            with suppress(OSError):
-                if path.endswith(STAGED_SUFFIX):
-                    disk.unlink(path)
+        _remove_staged(disk, staged.values())
+    if done.copies:
+        examine_locked(found, jobs=jobs)
+        for _, report in found.partitions:
+            report.add_all(of_remote.get(report.path, ()))
     done.left += sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
     return done
+
+
+def _remove_staged(disk: Disk, staged: Collection[Batches]) -> None:
+    for path, _, _ in (one for lost in staged for places in lost.values() for one in places):
+        with suppress(OSError):
+            if path.endswith(STAGED_SUFFIX):
+                disk.unlink(path)
 
 
 @contextmanager
@@ -233,7 +260,11 @@ def _put_back(
                 create_backup(backup)
                 _keep_files(disk, target.path, backup)
                 backup.sync()
+                done.hold_expiry(disk, os.path.dirname(target.path))
                 old = old_log(disk, target.path, is_compacted=target.compacted)
+                for path, _ in old.values():
+                    if os.stat(literal(path)).st_nlink > 1:  # an earlier repair's backup has it too
+                        rewrite_segment(disk, SegmentRewrite(path=path))
                 end = put_back(disk, target.path, old)
                 done.record(target.path, f"offsets {min(old)} to {end - 1} put back from the quarantine")
     return len(done.actions) > before
@@ -253,7 +284,13 @@ def _repair_root(  # noqa: PLR0917 - called once
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
     missing = [finding for finding in root.findings if finding.kind == "missing-log" and mode != "lossless"]
     missing = [one for one in missing if scope.has(os.path.basename(one.file)) and not scope.offsets]
-    if not (of_root or missing or any(needed.values())):
+    unlisted = {
+        one.file
+        for one in root.findings
+        if one.kind == BACKUP_FILE and mode != "lossless" and not scope.offsets
+        if scope.has(os.path.basename(os.path.dirname(one.file)))
+    }
+    if not (of_root or missing or unlisted or any(needed.values())):
         return
     plans = [
         plan
@@ -283,7 +320,6 @@ def _repair_root(  # noqa: PLR0917 - called once
     _remove_clean_marker(disk, root)
     for plan in plans:
         _apply(disk, root, plan, points, backup, done)
-        _examine_again(disk, found, root, plan, points)
         done.left += plan.is_older_copy
     for finding in of_root:
         if finding.fix is Fix.SET_ASIDE and os.path.exists(literal(finding.file)):
@@ -292,6 +328,8 @@ def _repair_root(  # noqa: PLR0917 - called once
         root.findings.remove(finding)
     _give_up_missing_logs(disk, found, root, missing, points, done, keeps_offsets=mode != "truncate")
     _write_checkpoints(disk, found, root, done, points=points, reported={f.file for f in of_root})
+    unlisted.update(one.file for one in of_root)
+    unlist(disk, root.path, lambda path: path in unlisted or os.path.dirname(path) == root.path)
 
 
 def _is_changed(plan: Plan) -> bool:
@@ -310,6 +348,8 @@ def _apply(  # noqa: PLR0917 - two callers
 ) -> None:
     target = plan.target
     key = TopicPartition(target.topic, target.partition)
+    if plan.puts_back:
+        done.hold_expiry(disk, root.path)
     _change_files(disk, plan, backup, done)
     if plan.known_end is not None:
         with suppress(FileNotFoundError):
@@ -323,8 +363,18 @@ def _apply(  # noqa: PLR0917 - two callers
         done.record(target.path, f"starts at offset {plan.log_start}")
     if plan.rebuild:
         end = _rebuild(disk, root, plan, points.get(key), done)
+        plan.report.log_end_offset, plan.report.verdict = end, None  # for `_write_checkpoints`
         if key in points:
             points[key] = end
+    unlist(disk, root.path, partial(_has_changed, disk, plan))
+
+
+def _has_changed(disk: Disk, plan: Plan, path: str) -> bool:
+    """Whether a plan has changed a file, or dealt with its loss."""
+    if os.path.dirname(path) != plan.target.path:
+        return False
+    is_rewritten = path in plan.torn or any(path == rewrite.path for rewrite in plan.rewrites)
+    return is_rewritten or not path.endswith(LOG_SUFFIX) or (plan.rebuild and not disk.exists(path))
 
 
 def set_offset(disk: Disk, root: RootReport, name: str, target: PartitionToExamine, offset: int) -> None:
@@ -350,12 +400,15 @@ def _back_up(
             backup.keep(f"{root.path}/{name}")
     for plan in plans:
         _keep_files(disk, plan.target.path, backup)
+        for path in plan.torn:
+            backup.keep(path)
     backup.sync()
 
 
 def _keep_files(disk: Disk, directory: str, backup: Backup) -> None:
+    """Copy a partition's files, except its segments."""
     for name in disk.list_dir(directory):
-        if not name.endswith((TEMPORARY_SUFFIX, QUARANTINE_SUFFIX, STAGED_SUFFIX)):
+        if not name.endswith((TEMPORARY_SUFFIX, QUARANTINE_SUFFIX, STAGED_SUFFIX, *LINKED_ENDINGS)):
             backup.keep(f"{directory}/{name}")
 
 
@@ -443,35 +496,20 @@ def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> Non
         for suffix in SEGMENT_SUFFIXES[1:]:
             with suppress(FileNotFoundError):
                 disk.unlink(path.removesuffix(LOG_SUFFIX) + suffix)
+        backup.keep_leaving(path)
         done.record(path, f"removed, and kept in {quarantine(disk, path) or 'the backup'}")
     for rewrite in [one for one in reversed(plan.rewrites) if not one.new_path]:
         if not disk.exists(rewrite.path):  # a lost first segment, which a copy replaces
             disk.open(rewrite.path, create=True).close()
-        rewrite_segment(disk, rewrite)
+        rewrite_segment(disk, rewrite, backup.keep_leaving)
         index = rewrite.path.removesuffix(LOG_SUFFIX) + INDEX_SUFFIX
         if rewrite.dropped and disk.exists(index):
             # The batches have moved. Not earlier: Kafka truncates a corrupt segment that has no index.
             disk.unlink(index)
-        done.record(rewrite.path, _rewrite_text(rewrite))
+        done.record(rewrite.path, _rewrite_text(disk, rewrite))
     if plan.topic_id is not None:
         write_topic_id(disk, target.path, plan.topic_id)
         done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
-
-
-def _examine_again(
-    disk: Disk, found: Examination, root: RootReport, plan: Plan, points: Mapping[TopicPartition, int]
-) -> None:
-    target, is_metadata = plan.target, plan.target.topic == METADATA_TOPIC
-    key = TopicPartition(target.topic, target.partition)
-    start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
-    evidence = _evidence_after(plan, points.get(key), start)
-    repaired = replace(target, recovery_point=points.get(key), log_start_offset=start, evidence=evidence)
-    if plan.rebuild:
-        repaired = replace(repaired, unsynced_from=None)
-    report = examine_partition(
-        disk, replace(repaired, clean=not is_metadata and (plan.rebuild or target.clean))
-    )
-    found.partitions = [(one, report if one is target else other) for one, other in found.partitions]
 
 
 def _evidence_after(plan: Plan, point: int | None, log_start: int) -> Evidence:
@@ -492,18 +530,26 @@ def _evidence_after(plan: Plan, point: int | None, log_start: int) -> Evidence:
     )
 
 
-def _rewrite_text(rewrite: SegmentRewrite) -> str:
+def _rewrite_text(disk: Disk, rewrite: SegmentRewrite) -> str:
+    """Describe a rewritten segment. What it has of a copy is read back from it."""
     parts = []
     if rewrite.patches:
         parts.append(f"{len(rewrite.patches)} byte ranges restored")
-    for loss in (finding.loss for finding in rewrite.dropped):
-        what = "taken from the copy" if loss.first_offset in rewrite.batches else "dropped"
-        parts.append(
-            f"offsets {loss.first_offset} to {loss.last_offset} {what}" if loss.records else "junk dropped"
-        )
+    for loss in (finding.loss for finding in rewrite.dropped[: _PARTS_SHOWN_MAX + 1]):
+        offsets = range(loss.first_offset, loss.last_offset + 1)
+        batches = records_in(disk, [rewrite.path], offsets) if loss.first_offset in rewrite.batches else ()
+        if headers := [header for header, _ in batches]:
+            count = sum(header.records_count for header in headers if not header.is_control)
+            taken = f"offsets {headers[0].base_offset} to {headers[-1].last_offset} taken from the copy"
+            parts.append(f"{taken} (records: {count})")
+        elif loss.records:
+            hidden = f" (which may hide {loss.hidden_records} earlier records)" if loss.hidden_records else ""
+            parts.append(f"offsets {loss.first_offset} to {loss.last_offset} dropped{hidden}")
+        else:
+            parts.append("junk dropped")
     if rewrite.end is not None:
         parts.append(f"truncated at byte {rewrite.end}")
-    return ", ".join(parts[:_PARTS_SHOWN_MAX]) + ", and more" * (len(parts) > _PARTS_SHOWN_MAX) or "copied"
+    return ", ".join(parts[:_PARTS_SHOWN_MAX]) + ", and more" * (len(parts) > _PARTS_SHOWN_MAX)
 
 
 def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: Repaired) -> int:
@@ -530,6 +576,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
             producer_expiration_ms=EVERYTHING,  # the broker's setting is unknown, so it expires them
             names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],
         )
+        opening.keeps_start = target.keeps_start
         log, truncated_bytes, _ = open_log(opening)
         log.close()
     except (ApiError, UnsupportedLogError) as error:
@@ -537,6 +584,11 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
     for name in (REBUILD_MARKER, log_notes.DAMAGED_FILE):
         with suppress(FileNotFoundError):
             disk.unlink(f"{target.path}/{name}")
+    if opening.has_lowered_start:
+        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, log.log_start_offset)
+        done.record(target.path, f"starts at offset {log.log_start_offset}")
+    if opening.has_unwanted_segments:
+        done.record(target.path, f"segments before offset {log.log_start_offset} quarantined")
     if truncated_bytes:
         done.record(target.path, f"{truncated_bytes} bytes from offset {log.log_end_offset} on quarantined")
     done.record(target.path, "indexes, producer snapshots and leader epochs rebuilt")

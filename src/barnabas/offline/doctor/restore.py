@@ -4,12 +4,15 @@ A copy must have the partition's name and topic id. Another cluster's records wo
 are assigned again here, and a new producer's records would then be discarded as duplicates.
 """
 
+import errno
 import os
 import shutil
 from contextlib import suppress
+from itertools import chain
 
 from barnabas.base.uuids import uuid_text
-from barnabas.offline.doctor.directory import RootReport
+from barnabas.offline.doctor.backup_mark import compare_files, listed_files
+from barnabas.offline.doctor.directory import RootReport, examine_root
 from barnabas.offline.doctor.examination import Examination, examine_locked
 from barnabas.offline.doctor.findings import PartitionReport, Severity
 from barnabas.offline.doctor.partition import (
@@ -17,7 +20,6 @@ from barnabas.offline.doctor.partition import (
     PartitionToExamine,
     examine_partition,
 )
-from barnabas.offline.doctor.planning import Batches
 from barnabas.offline.doctor.repair import (
     CannotRepairError,
     Repaired,
@@ -28,13 +30,15 @@ from barnabas.offline.doctor.repair import (
     set_offset,
 )
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
-from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
-from barnabas.storage.backup_marks import incomplete_reason
+from barnabas.storage.backup_marks import describe_file, incomplete_reason
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.deletions import remove_tree
+from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.partition_directory import delete_name, parse_name, stray_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
+from barnabas.storage.producer_state import snapshots
+from barnabas.storage.repair.replacement import base_offset_of, segments_in
 from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
@@ -55,21 +59,16 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
         )
     if reason := incomplete_reason(disk, os.path.dirname(os.path.realpath(copy))):
         raise CannotRepairError(reason)
-    key = _identify(disk, found, copy)
-    target = PartitionToExamine(
-        path=copy, topic=key.topic, partition=key.partition, topic_id=found.cluster.topic_id(key.topic),
-        compacted=True,
-    )  # fmt: skip
-    report = examine_partition(disk, target)
-    if damage := next((one for one in report.findings if one.severity is Severity.DAMAGE), None):
-        raise CannotRepairError(f"the copy is damaged too, so use --copy-from: {damage.file}: {damage.cause}")
+    key = identify(disk, found, copy)
     root = _root_of(disk, found, key)
+    report = _examine_copy(disk, found, root, key, copy)
     path = f"{root.path}/{key}"
     with changing(root.path, backup_to, done) as backup:
         create_backup(backup)
         for name in root.offsets:
             backup.keep(f"{root.path}/{name}")
         backup.sync()
+        done.hold_expiry(disk, root.path)
         _replace_directory(disk, found, root, key, report, done)
     examine_locked(found, jobs=1)
     repaired = repair(found, mode="lossless", backup_to=backup_to, restored=path)
@@ -77,7 +76,37 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
     return repaired
 
 
-def _identify(disk: Disk, found: Examination, copy: str) -> TopicPartition:
+def _examine_copy(
+    disk: Disk, found: Examination, root: RootReport, key: TopicPartition, copy: str
+) -> PartitionReport:
+    """Check a copy against its own notes and its backup's list.
+
+    Raises:
+        CannotRepairError: it has lost records.
+    """
+    parent, name = os.path.split(os.path.realpath(copy))
+    listed = {
+        one: file for one, file in listed_files(disk, parent, parent).items() if one.startswith(f"{name}/")
+    }
+    noted = log_notes.read_synced(disk, copy, log_notes.NO_RUN)
+    ends = [noted.end if noted else 0, *map(base_offset_of, segments_in(disk, copy))]
+    ends += [examine_root(disk, parent).recovery_point(key) or 0] if parent != root.path else []
+    ends += snapshots.offsets_in(disk.list_dir(copy))
+    config = found.cluster.log_config(key.topic, ())
+    compacted = config.compact or key in root.offsets.get(checkpoint_file.CLEANER_OFFSET_FILE, {})
+    target = PartitionToExamine(
+        path=copy, topic=key.topic, partition=key.partition, topic_id=found.cluster.topic_id(key.topic),
+        compacted=compacted,
+        evidence=Evidence(known_end=max(ends), compacted=compacted, tiered=config.remote_storage_enable),
+    )  # fmt: skip
+    report = examine_partition(disk, target)
+    for one in chain(compare_files(disk, parent, listed), report.findings):
+        if one.severity is Severity.DAMAGE or one.gap is not None:
+            raise CannotRepairError(f"the copy is damaged too, so use --copy-from: {one.file}: {one.cause}")
+    return report
+
+
+def identify(disk: Disk, found: Examination, copy: str) -> TopicPartition:
     """Return the partition that `copy` is a copy of."""
     name = os.path.basename(copy)
     key = parse_name(name) or parse_name(name.rpartition(".")[0])
@@ -126,6 +155,8 @@ def _replace_directory(  # noqa: PLR0917 - called once
                     file_calls.literal(f"{copy.path}/{name}"), file_calls.literal(f"{incoming}/{name}")
                 )
                 file_calls.sync_file(file_calls.literal(f"{incoming}/{name}"))
+                if describe_file(disk, f"{incoming}/{name}") != describe_file(disk, f"{copy.path}/{name}"):
+                    raise OSError(errno.EIO, "it differs from its original", f"{incoming}/{name}")
         log_notes.mark(disk, incoming, log_notes.SUSPECT_FILE)
     except OSError:
         remove_tree(disk, incoming)
@@ -150,23 +181,17 @@ def _replace_directory(  # noqa: PLR0917 - called once
     done.record(path, f"restored from {copy.path}, with offsets {start} to {copy.written_end_offset - 1}")
 
 
-def batches_from(found: Examination, copy: str) -> dict[str, Batches]:
-    """Find in a copy the batches that its partition has lost, for `repair`. Raises as `restore_partition`."""
-    disk = OsDisk()
-    key = _identify(disk, found, copy)
-    return {
-        target.path: stage_lost(disk, found, target, report, copy)
-        for target, report in found.partitions
-        if target.name == str(key)
-    }
-
-
 def repair_from(
     found: Examination, copy: str, mode: str, backup_to: str | None, scope: Scope = UNLIMITED
 ) -> Repaired:
     """Repair with a copy's batches. If that is the partition itself, continue its log from its quarantine."""
     own = [one.path for one, _ in found.partitions if os.path.realpath(one.path) == os.path.realpath(copy)]
-    if not own and not scope.has(str(key := _identify(OsDisk(), found, copy))):
-        raise CannotRepairError(f"{copy} is a copy of {key}, which --partition does not name")
-    batches = None if own else batches_from(found, copy)
-    return repair(found, mode=mode, backup_to=backup_to, batches=batches, continued=own, scope=scope)
+    if own:
+        return repair(found, mode=mode, backup_to=backup_to, continued=own, scope=scope)
+    name = str(identify(OsDisk(), found, copy))
+    if not scope.has(name):
+        raise CannotRepairError(f"{copy} is a copy of {name}, which --partition does not name")
+    copies = {target.path: copy for target, _ in found.partitions if target.name == name}
+    if not copies:
+        raise CannotRepairError(f"{name} has no directory to take batches into; use --restore")
+    return repair(found, mode=mode, backup_to=backup_to, copies=copies, scope=scope)

@@ -5,7 +5,7 @@ a later check does not report the gap as a new loss.
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 
@@ -40,8 +40,13 @@ class SegmentRewrite:
     batches: Mapping[int, Sequence[tuple[str, int, int]]] = field(default_factory=dict)
 
 
-def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
+def rewrite_segment(
+    disk: Disk, rewrite: SegmentRewrite, before_replacing: Callable[[str], None] | None = None
+) -> None:
     """Write the repaired segment and atomically replace the old file with it. Quarantine what it lacks.
+
+    Args:
+        before_replacing: called with the old file's path, once only the rename is left to do.
 
     Raises:
         OSError: an I/O error; the segment is never left half written.
@@ -73,6 +78,8 @@ def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
     finally:
         source.close()
         target.close()
+    if before_replacing is not None:
+        before_replacing(path)
     disk.rename(temporary, rewrite.new_path or path)
     disk.sync_dir(os.path.dirname(path))
 

@@ -44,9 +44,7 @@ def proven(lost: Lost, offered: Sequence[BatchHeader], *, is_same_log: bool) -> 
     """
     own, lowest, due = lost.header, lost.lowest, lost.due
     for number, other in enumerate(offered):
-        fits = (
-            lowest <= other.base_offset and other.last_offset < lost.stop and _has_epoch(other, lost.epochs)
-        )
+        fits = lowest <= other.base_offset and other.last_offset < lost.stop and has_epoch(other, lost.epochs)
         if own is not None:
             is_same = (other.batch_length, other.crc) == (own.batch_length, own.crc)
             if fits and is_same and (lost.is_intact or other.base_offset == own.base_offset):
@@ -74,7 +72,8 @@ def is_whole(header: BatchHeader) -> bool:
     return header.records_count == header.last_offset_delta + 1
 
 
-def _has_epoch(header: BatchHeader, epochs: Sequence[EpochEntry]) -> bool:
+def has_epoch(header: BatchHeader, epochs: Sequence[EpochEntry]) -> bool:
+    """Whether a batch has the leader epoch that the log's cache gives for its offset."""
     if epochs and header.base_offset < epochs[0].start_offset:
         return header.partition_leader_epoch <= epochs[0].epoch
     return not epochs or header.partition_leader_epoch == epoch_at(epochs, header.base_offset)[0]

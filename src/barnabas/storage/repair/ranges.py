@@ -318,5 +318,5 @@ def doctor_advice(
             mode += f" --offsets {offsets.start}-{last}"
     return (
         f"{doctor_command(roots, mode, key)}, which gives up the lost records, unless --copy-from names a "
-        "backup or a -stray directory that has them"
+        "backup or a -stray directory that has them; without --repair, it shows what consumers would lose"
     )
