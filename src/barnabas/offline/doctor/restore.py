@@ -14,7 +14,7 @@ from barnabas.base.uuids import uuid_text
 from barnabas.offline.doctor.backup_mark import compare_files, listed_files
 from barnabas.offline.doctor.directory import RootReport, examine_root
 from barnabas.offline.doctor.examination import Examination, examine_locked
-from barnabas.offline.doctor.findings import PartitionReport, Severity
+from barnabas.offline.doctor.findings import MISSING_START, PartitionReport, Severity
 from barnabas.offline.doctor.partition import (
     METADATA_TOPIC,
     PartitionToExamine,
@@ -101,7 +101,8 @@ def _examine_copy(
     )  # fmt: skip
     report = examine_partition(disk, target)
     for one in chain(compare_files(disk, parent, listed), report.findings):
-        if one.severity is Severity.DAMAGE or one.gap is not None:
+        is_start_lost = one.kind == MISSING_START and report.verdict and report.verdict.lost_from is not None
+        if one.severity is Severity.DAMAGE or one.gap is not None or is_start_lost:
             raise CannotRepairError(f"the copy is damaged too, so use --copy-from: {one.file}: {one.cause}")
     return report
 

@@ -72,16 +72,11 @@ def sort_early_segments(
         while early and start > stored.start and _is_whole(disk, path, *early[-1], evidence):
             start = early.pop()[0]
         return EarlySegments(max(start, stored.start), [base for base, _ in early])
-    # One wrong copy of the log start offset must remove nothing.
-    certain_start = evidence.noted_start or min(evidence.log_start, evidence.kept_start or 0)
+    # Each startup notes the segments that it finds, and a shutdown finishes all deletions that it has noted.
     was_absent_to = min((one.base_offset for one in log_notes.read_segments(disk, path)), default=0)
-    has_finished_deleting = evidence.clean and not evidence.tiered
-    unwanted = [
-        base
-        for base, end in early
-        if end <= certain_start and (has_finished_deleting or base < was_absent_to)
-    ]
-    return EarlySegments(start, unwanted)
+    if evidence.clean and not evidence.tiered:
+        was_absent_to = max(was_absent_to, evidence.kept_start or 0)
+    return EarlySegments(start, [base for base, end in early if end <= was_absent_to])
 
 
 def _is_whole(disk: Disk, path: str, base: int, end: int, evidence: Evidence) -> bool:

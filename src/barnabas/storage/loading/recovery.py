@@ -277,7 +277,8 @@ class OpeningLog:
             result.log.missing_start = self._missing_start
             if log_notes.DAMAGED_FILE in (self._names or ()) or self._missing_start:
                 self._recall_findings(result.log)
-            has_moved = self.has_lowered_start or (self.keeps_start and start > evidence.deleted_to)
+            has_risen = start > evidence.deleted_to and (self.keeps_start or verdict.lost_from is not None)
+            has_moved = has_risen or self.has_lowered_start
             if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
                 result.log.note_offsets()
         if self._is_rebuilt:
