@@ -13,7 +13,7 @@ from barnabas.coordinator.model.returning_members import ReturningMembers
 from barnabas.net.client_information import ClientInformation
 from barnabas.protocol import messages as m
 from barnabas.server import new_history
-from barnabas.storage.backup_marks import MARK_FILE, BackupMark, decode_mark
+from barnabas.storage.backup_marks import MARK_FILE, BackupMark, ListedFile, decode_mark
 from barnabas.system.disk import write_file_durably
 from harness.streams import StreamsMember, subtopology, topology
 from harness.wire import fetch_request
@@ -386,7 +386,11 @@ def test_restores_stay_in_order_after_a_clock_that_was_ahead():
 
 
 def test_a_corrupt_mark_is_still_a_mark():
-    mark = BackupMark(time_s=BACKUP_S, logs=("t-0", "__cluster_metadata-0"), replaced_epoch=7)
+    files = {
+        "meta.properties": ListedFile(90, 1),
+        "t-0/leader-epoch-checkpoint": ListedFile(2**40, 2**32 - 1),
+    }
+    mark = BackupMark(time_s=BACKUP_S, logs=("t-0", "__cluster_metadata-0"), replaced_epoch=7, files=files)
     content, source = mark.encode(), random.Random(1)
     assert decode_mark(content) == decode_mark(b"\xef\xbb\xbf" + content.replace(b"\n", b"\r\n")) == mark
     for wrong in (
@@ -396,6 +400,9 @@ def test_a_corrupt_mark_is_still_a_mark():
         content[:-3],
         content.replace(b"t-0", b"../t-0"),
         content.replace(b": 7", b": 2147483647"),
+        content.replace(b"meta.properties", b"/etc/hosts"),
+        content.replace(b"leader-epoch-checkpoint", b".."),
+        content.replace(b'"90 00000001"', b"90"),
     ):
         assert decode_mark(wrong) == BackupMark(time_s=0)
     for _ in range(3000):

@@ -186,6 +186,8 @@ def test_r26_no_logged_command_costs_a_record_that_a_replica_has(
             assert {command[4] for _, command in operator.commands} <= {"lossless"}
             return
         assert [damaged(stage, one) for one in stage.brokers] == [{}] * 3, operator.messages
+        commands = [(node_id, *command) for node_id, command in operator.commands]
+        assert len(set(commands)) == len(commands), "a command had to be repeated"
         assert stage.is_in_sync()
         end = stage.replica(1).log.log_end_offset
         assert {offset for offset, _ in readable(stage, end)} == {*written, *range(30, end)} - lost

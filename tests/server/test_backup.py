@@ -21,7 +21,7 @@ from tests.cluster import requests
 from tests.support.globbing import files
 
 PAGE = Path(__file__).parents[2] / "docs/guides/backup.md"
-BACK_UP, RESTORE, PACK, UNPACK = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
+BACK_UP, RESTORE, END_HOLD, PACK, UNPACK = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
 BATCHES = [build_batch([bytes([number]) * 3000]) for number in range(18)]
 
 
@@ -60,9 +60,8 @@ def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_p
 
 @pytest.mark.extended
 @pytest.mark.parametrize("policy", ["delete", "compact,delete"])
-def test_the_guides_options_keep_expired_records_although_their_topic_sets_a_retention(tmp_path, policy):
+def test_a_restore_keeps_expired_records_until_the_guides_step_ends_the_hold(tmp_path, policy):
     prompt = {"log.initial.task.delay.ms": "100", "log.retention.check.interval.ms": "100"}
-    advised = prompt | dict(re.findall(r"--override ([\w.]+)=([-\w]+)", PAGE.read_text()))
     # Each batch fills a segment. The cleaner, which applies retention too, starts only for a sealed one.
     batches = [build_batch([bytes(3000)], key=key) for key in (b"a", b"b")]
     without_cleaner = {"log.cleaner.enable": "false"}
@@ -70,11 +69,11 @@ def test_the_guides_options_keep_expired_records_although_their_topic_sets_a_ret
         wire.make_topic("t", retention_ms="1", cleanup_policy=policy, internal_segment_bytes="4000")
         assert {wire.produce("t", batch).error_code for batch in batches} == {0}
     run(BACK_UP + RESTORE, broker.data_dir)
-    with BarnabasBroker(tmp_path, overrides=advised) as broker, Wire(broker.port) as wire:
+    with BarnabasBroker(tmp_path, overrides=prompt) as broker, Wire(broker.port) as wire:
         time.sleep(2)
         assert bytes(wire.fetch("t", 0).records)[16:] == batches[0][16:]
-    with BarnabasBroker(tmp_path, overrides=prompt) as broker, Wire(broker.port) as wire:
-        wait_until(lambda: wire.fetch("t", 0).error_code, "retention without those options")
+        run(END_HOLD, broker.data_dir)
+        wait_until(lambda: wire.fetch("t", 0).error_code, "retention after the hold")
 
 
 @pytest.mark.extended
@@ -105,6 +104,7 @@ def test_a_restored_cluster_has_the_records_of_its_backup_and_accepts_new_ones(t
         while_stopped(UNPACK)
         append(BATCHES[2])
         for node in cluster.live:
+            assert (node.data_dir / "barnabas-expiry-hold").read_text(), "the broker has not begun the hold"
             log = node.log_bytes("t", 0)
             found = [log[at + 16 : at + header.size_bytes] for at, header in iter_batches(log)]
             assert found == [BATCHES[0][16:], BATCHES[2][16:]]

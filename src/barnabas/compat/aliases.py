@@ -488,7 +488,9 @@ NAMES: dict[str, dict[str, str]] = {
     "offline.doctor.partition": {
         "": "PartitionQuestion=PartitionToExamine",
         ".compat.repair": "EpochRuns Held OffsetIndexCheck TimeIndexCheck TransactionIndexCheck compare",
+        ".storage.indexes.aborts_check": "stored_aborts",
         ".storage.loading.verdict": "lost_start",
+        ".storage.log": "HOLE",
     },
     "offline.doctor.batches": {".storage.repair.survey": "WHOLE_BATCH_BYTES_MAX WINDOW_BYTES"},
     "storage.quarantine": {".compat.storage": "find_batches"},

@@ -55,7 +55,7 @@ class ExpiryHoldWatch:
             return
         began_ms = None
         with suppress(OSError):  # a file that cannot be read or written still holds
-            began_ms = read_beginning_ms(self._disk, path)
+            began_ms = read_beginning_ms(self._disk, path, self._clock.wall_ms())
         if began_ms is None:
             began_ms = self._began_ms.get(path, self._clock.wall_ms())
             with suppress(OSError):

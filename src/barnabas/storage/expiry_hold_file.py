@@ -25,11 +25,15 @@ def note_beginning(disk: Disk, path: str, now_ms: int) -> None:
     write_file_durably(disk, path, b"%d\n" % now_ms)
 
 
-def read_beginning_ms(disk: Disk, path: str) -> int | None:
-    """Return when the hold began, or None if no broker has seen the file yet. Raises OSError."""
+def read_beginning_ms(disk: Disk, path: str, now_ms: int) -> int | None:
+    """Return when the hold began, or None if no broker has seen the file yet. Raises OSError.
+
+    A time far in the future does not count, because a wrong clock must not suspend expiry for years.
+    """
     with closing(disk.open_readonly(path)) as file:
         content = bytes(file.read_at(0, 20)).strip()
-    return max(int(content), disk.mtime_ms(path)) if content.isdigit() else None
+    times_ms = (int(content), disk.mtime_ms(path)) if content.isdigit() else ()
+    return max((one for one in times_ms if one < now_ms + HOLD_MS), default=None)
 
 
 def hold_notice(path: str) -> str:
