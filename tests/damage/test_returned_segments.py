@@ -127,15 +127,17 @@ def test_segments_that_the_broker_was_deleting_at_a_crash_are_deleted(data, orig
 def test_an_aborted_transaction_in_returned_segments_stays_aborted(tmp_path):
     data = tmp_path / "data"
     with serving(data) as (_, wire):
-        transaction(wire, create(wire), range(10), commit=False)
+        topic_id = create(wire)
+        append(wire, [0])
+        transaction(wire, topic_id, range(1, 10), commit=False)
         append(wire, range(11, 100))
     (tmp_path / "away").mkdir()
     shutil.move(segment(data, 0), tmp_path / "away")
     for path in (data / "orders-0").glob(f"{0:020d}.*"):
         path.unlink()
-    served(data)
+    assert 0 not in served(data)
     move_segments(tmp_path / "away", data / "orders-0", 0)
-    assert served(data) == list(range(11, 100))
+    assert [served(data, *PROMPT) for _ in range(2)] == [[0, *range(11, 100)]] * 2
 
 
 def test_a_corrupt_record_of_the_missing_offsets_counts_as_none(tmp_path):

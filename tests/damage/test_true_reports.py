@@ -147,7 +147,7 @@ def test_a_compacted_segment_is_taken_from_an_identical_copy_and_from_no_other(t
 def forget_syncs(data):
     """Leave the files as a kill does before the first checkpoint."""
     for path in data / ".kafka_cleanshutdown", data / "orders-0" / SYNCED_FILE:
-        path.unlink()
+        path.unlink(missing_ok=True)
     (data / RECOVERY_POINT_FILE).write_text("0\n1\norders 0 0\n")
 
 
@@ -276,6 +276,20 @@ def test_doctor_backs_up_a_torn_segment_whole_before_it_truncates_it(data):
     (backup,) = backups(data)
     saved = contents(backup)
     assert (served(data), saved[segment(backup, 180)], contents(backup)) == (ALL[30:199], torn, saved)
+
+
+@pytest.mark.parametrize("mode", ["lossless", "drop-batches"])
+def test_doctor_does_not_shorten_its_backup_of_a_replica_with_a_missing_start(tmp_path, mode):
+    with replicas.filled() as stage:
+        without_first_segment(stage, has_restarted=True)
+        data = export(stage, 1, tmp_path)
+    forget_syncs(data)
+    last = max((data / "orders-0").glob("*.log"))
+    last.write_bytes(torn := last.read_bytes()[:-5])
+    doctor(data, "--repair", mode)
+    (backup,) = backups(data)
+    assert len(last.read_bytes()) < len(torn)
+    assert (backup / "orders-0" / last.name).read_bytes() == torn
 
 
 def test_a_segment_that_returns_from_the_quarantine_is_no_longer_linked_to_the_backup(data):
