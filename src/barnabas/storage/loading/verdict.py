@@ -278,7 +278,8 @@ def lost_start(files: LogFiles, evidence: Evidence) -> int | None:
     first, start = files.first_offset, evidence.deleted_to
     if first is None or evidence.tiered or evidence.was_tiered or start >= first:
         return None
-    known = [one for one in (*files.lost_segments, files.epochs_start) if one is not None and one < first]
+    signs = (*files.lost_segments, files.epochs_start, evidence.noted_start)
+    known = [one for one in signs if one is not None and one < first]
     return max(min(known), start) if known else None
 
 
