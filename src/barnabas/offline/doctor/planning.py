@@ -182,6 +182,9 @@ class _Changes:
         if loss.kind == MISSING_START or not self._segments:
             if loss.file in self._segments:
                 self._first_path = loss.file
+            elif self._first_path and loss.loss.first_offset == plan.target.log_start_offset:
+                # The log start offset falls only if a segment begins there.
+                self._first_path = file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
             elif loss.loss.first_offset in self.batches or (plan.target.keeps_start and self._segments):
                 self._first_path = (
                     self._first_path or file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
