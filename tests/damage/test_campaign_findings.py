@@ -14,12 +14,12 @@ from tests.damage.campaign.site import PARTITION, Site
 class Scene:
     """A partition with several segments, whose broker 1 is stopped or killed, and a copy of that replica."""
 
-    def __init__(self, site, features, *, is_killed):
+    def __init__(self, site, features, *, is_killed, **configs):
         self.site, self.log, self.copy = site, site.log(1), site.folder / PARTITION
         self.clients = clients = Clients(site, Random(1), features)
         self.messages = []
         site.on_message = lambda _, text: self.messages.append(text)
-        clients.create(flush_messages="1")
+        clients.create(flush_messages="1", **configs)
         clients.write(45)
         site.run_for(3000)
         self.records = self.served()
@@ -47,9 +47,9 @@ class Scene:
 def scene_of(tmp_path):
     with ExitStack() as stack:
 
-        def make(*features, replicas=(1,), is_killed=False):
+        def make(*features, replicas=(1,), is_killed=False, **configs):
             site = stack.enter_context(Site(0, tmp_path, replicas, has_store="tiered" in features))
-            return Scene(site, features, is_killed=is_killed)
+            return Scene(site, features, is_killed=is_killed, **configs)
 
         yield make
 
@@ -71,4 +71,23 @@ def test_first_segments_come_back_although_a_kill_left_no_leader_epochs(scene_of
     assert scene.served() != scene.records
     scene.site.stop(1)
     move_back(scene.log, away)
+    assert scene.served() == scene.records
+
+
+def test_a_compacted_segment_that_is_gone_with_its_indexes_is_reported_and_taken(scene_of):
+    scene = scene_of("compacted", min_compaction_lag_ms="1000000")
+    scene.move_away(scene.segments[1])
+    assert scene.served() != scene.records
+    assert [text for text in scene.messages if "are gone" in text]
+    assert "gone-segment" in scene.doctor().output
+    assert scene.doctor("--repair", "lossless", "--copy-from", scene.copy).exit_code == 0
+    assert scene.served() == scene.records
+    assert "gone-segment" not in scene.doctor().output
+
+
+def test_a_rebuild_by_doctor_does_not_hide_a_replicas_gone_segment_from_its_broker(scene_of):
+    scene = scene_of(replicas=(1, 2))
+    scene.move_away(scene.segments[1])
+    scene.segments[0].with_suffix(".index").unlink()
+    assert scene.doctor("--repair", "lossless").exit_code == 0
     assert scene.served() == scene.records

@@ -18,7 +18,7 @@ NO_END = 2**63
 
 _TRUNCATED = re.compile(rf"{PARTITION}: .*the log ends at offset (\d+).* are truncated")
 _UNSYNCED = re.compile(rf"{PARTITION}: .*offsets (\d+) to \d+ were not synced and are lost")
-_GONE = re.compile(rf"{PARTITION}: .*offsets (\d+) to (\d+) are gone")
+_GONE = re.compile(rf".*/{PARTITION}: the segments with offsets (\d+) to (\d+) are gone")
 _IN_NEITHER_TIER = re.compile(rf"{PARTITION}: tiered storage will retry: .* are not local")
 _QUARANTINED = re.compile(rf"{PARTITION}: \d+ segments were put before its log start offset (\d+)")
 

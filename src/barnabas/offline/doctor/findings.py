@@ -15,6 +15,9 @@ FINDINGS_PER_PARTITION_MAX = 10_000
 MISSING_START = LOG_START
 """The kind of finding for offsets that are missing at a log's start. No repair truncates there."""
 
+GONE_SEGMENT = "gone-segment"
+"""The kind of note for a gap that only the notes on closed segments tell from one of compaction."""
+
 
 class CannotRepairError(Exception):
     """The repair stopped. Another repair continues from any changes that it made."""

@@ -77,7 +77,7 @@ class NamedCopy:
         for finding, loss in losses_of(self._report).items():
             if loss.loss.first_offset in self._batches:
                 continue
-            is_torn = finding.severity is Severity.NOTE and finding.kind != LOG_START
+            is_torn = finding.gap is not None
             is_damage = finding.severity is Severity.DAMAGE
             is_dropped = is_damage and mode == "drop-batches" and scope.may_drop(loss, deleted_to)
             is_dropped |= mode == "lossless" and is_older_copy(self._disk, self._target, self._report)
@@ -87,7 +87,7 @@ class NamedCopy:
             offsets, is_given_up = _offsets(loss), is_dropped
             if loss.kind == LOG_START:
                 is_given_up |= is_damage and mode == "truncate" and not self._target.keeps_start
-            elif is_torn or mode == "truncate":
+            elif is_torn or (is_damage and mode == "truncate"):
                 offsets, is_given_up = (
                     range(offsets.start, max(offsets.stop, self._report.log_end_offset)),
                     True,

@@ -14,7 +14,15 @@ from barnabas.base.uuids import uuid_text
 from barnabas.metadata.log_replay import known_end as metadata_known_end
 from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan, finding_of
 from barnabas.offline.doctor.epochs import check_epoch_file
-from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import (
+    GONE_SEGMENT,
+    MISSING_START,
+    Finding,
+    Fix,
+    Loss,
+    PartitionReport,
+    Severity,
+)
 from barnabas.offline.doctor.indexes import abort_findings, index_findings
 from barnabas.offline.doctor.lost_markers import LostMarkers
 from barnabas.offline.doctor.metadata_files import check_metadata_files
@@ -30,6 +38,7 @@ from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
 from barnabas.storage.loading.directory_check import differs_in_one
 from barnabas.storage.loading.evidence import lost_segments, unsynced_snapshots, with_own_evidence
+from barnabas.storage.loading.gone_segments import gone_segments, gone_text
 from barnabas.storage.loading.missing_start import sort_early_segments, still_missing, stored_range
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import (
@@ -50,7 +59,7 @@ from barnabas.storage.partition_metadata import (
 )
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.quarantined import batches_only_in, old_log
-from barnabas.storage.repair.replacement import quarantined_segments, segments_in
+from barnabas.storage.repair.replacement import base_offset_of, quarantined_segments, segments_in
 from barnabas.storage.repair.survey import LOG_END, missing
 from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.segment import (
@@ -298,6 +307,10 @@ class _Examination:
         self._findings = log_notes.read_findings(disk, target.path)
         self._lost_segments = [] if target.live else lost_segments(disk, target.path, names)
         self._lost_segments += sorted(set(target.listed_segments).difference(files.bases))
+        sizes = (
+            {} if target.live else {n: disk.size(file_stem(target.path, n) + LOG_SUFFIX) for n in files.bases}
+        )
+        self._gone = gone_segments(log_notes.read_segments(disk, target.path), sizes, files.names)
         self._markers = LostMarkers(disk, target.path, names, self._producers, is_clean=self._evidence.clean)
         self._hidden_by_cut = self._hole_end = 0
         self._ends: list[SegmentEnd] = []
@@ -403,6 +416,10 @@ class _Examination:
         elif is_lost or (due, 0) in self._findings:  # as the running broker has found
             gap = replace(missing(size, due, base, "offset-gap"), cause=cause)
             self._add_flaw(finding_of(gap, before.path, self._synced_to()))
+        elif (chain := self._gone.get(base_offset_of(before.path))) and base > self._evidence.deleted_to:
+            gap = finding_of(missing(size, chain[0].next_base, base, GONE_SEGMENT), before.path, EVERYTHING)
+            cause = f"{gone_text(chain)}; --copy-from puts them back"
+            self._add_flaw(replace(gap, severity=Severity.NOTE, fix=Fix.NONE, cause=cause))
         elif not self._target.compacted:
             self._add_flaw(replace(found, cause=f"{cause}, as after compaction"))
 

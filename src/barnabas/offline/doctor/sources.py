@@ -4,7 +4,7 @@ from collections.abc import Hashable
 from dataclasses import replace
 
 from barnabas.offline.doctor.examination import Examination
-from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import GONE_SEGMENT, Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.partition import PartitionToExamine
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_repair import header_at
@@ -77,12 +77,15 @@ def stage_lost(
 def losses_of(report: PartitionReport) -> dict[Finding, Finding]:
     """Return the findings whose offsets a copy could replace.
 
-    Each maps to the finding that describes just those offsets, which differs only for a torn end.
+    Each maps to the finding that describes just those offsets, which differs for a torn end and for a gone
+    segment.
     """
     losses = {}
     for one in report.findings:
         if one.gap is not None and one.gap.records:
             losses[one] = replace(one, severity=Severity.DAMAGE, loss=one.gap, gap=None)
+        elif one.kind == GONE_SEGMENT:
+            losses[one] = replace(one, severity=Severity.DAMAGE, fix=Fix.DROP)
         elif one.loss.records and (one.severity is Severity.DAMAGE or one.kind == LOG_START):
             losses[one] = one
     return losses

@@ -258,6 +258,7 @@ class OpeningLog:
                     segment.abandon()
                 raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
             start, end = self._carry_out(verdict)
+            self._trust.warn_of_gone(self._segments, self._listed, start)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
             self.problem = verdict.problem
             self._store_missing_start(verdict)

@@ -6,7 +6,7 @@ damage. A closed segment that still matches its note (`log_notes.py`) is not rea
 
 import logging
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from itertools import pairwise
 from struct import Struct
@@ -15,6 +15,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import log_notes
 from barnabas.storage.batch_scan import BatchHead, read_heads
 from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.loading.gone_segments import gone_segments, gone_text
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import Evidence, SegmentEnd, has_gap
 from barnabas.storage.log_notes import SegmentNote
@@ -53,6 +54,7 @@ class Trust:
         self._names = names
         self._lost_segments = lost_segments
         self._stored = log_notes.read_segments(disk, path) if log_notes.SEGMENTS_FILE in names else []
+        self._gone: dict[int, list[SegmentNote]] = {}
         self.notes: list[SegmentNote] = []
         self.last: SegmentEnd | None = None
 
@@ -121,12 +123,27 @@ class Trust:
             raise _DoubtError(f"ends at offset {end}, but the next segment begins at {next_base}")
         return head
 
+    def warn_of_gone(self, segments: Iterable[LogSegment], listed: Collection[str], log_start: int) -> None:
+        """Log the segments that only the notes still show, and have `save` keep those notes."""
+        sizes = {segment.base_offset: segment.size for segment in segments}
+        for base, chain in gone_segments(self._stored, sizes, listed).items():
+            if chain[-1].next_base > log_start:
+                self._gone[base] = chain
+                log.warning(
+                    "%s: %s; if they were deleted, use doctor's --copy-from, or copy the replica again",
+                    self._path, gone_text(chain),
+                )  # fmt: skip
+
     def save(self, scanned: Sequence[LogSegment]) -> None:
         """Update the notes, given the segments that were scanned and kept. Raises OSError."""
         for segment, following in pairwise(scanned):
             self.notes.append(log_notes.describe_segment(self._disk, segment, following.base_offset))
-        if self.notes != self._stored:
-            log_notes.write_segments(self._disk, self._path, self.notes)
+        notes = []
+        for note in self.notes:
+            before, *gone = self._gone.get(note.base_offset, [note])
+            notes += [note._replace(next_base=before.next_base), *gone]
+        if notes != self._stored:
+            log_notes.write_segments(self._disk, self._path, notes)
 
 
 def last_batch(disk: Disk, stem: str, base_offset: int, size: int) -> BatchHead:
