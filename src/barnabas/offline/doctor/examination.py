@@ -34,6 +34,7 @@ from barnabas.storage.segment import SEGMENT_SUFFIXES
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile, OsDisk
 from barnabas.system.file_calls import literal
+from barnabas.tiered.store import ObjectStore
 
 _SPECIAL = (stat.S_IFIFO, stat.S_IFCHR, stat.S_IFBLK)
 _FILE_ENDINGS = (*SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE)
@@ -48,12 +49,17 @@ class CannotExamineError(Exception):
 
 @dataclass(slots=True, kw_only=True)
 class Examination:
-    """The doctor's results for all of a broker's log directories."""
+    """The doctor's results for all of a broker's log directories.
+
+    Attributes:
+        store: the remote tier, if the operator has named it.
+    """
 
     roots: list[RootReport] = field(default_factory=list)
     cluster: Cluster = field(default_factory=Cluster)
     partitions: list[tuple[PartitionToExamine, PartitionReport]] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
+    store: ObjectStore | None = None
 
     def all_findings(self) -> Iterator[Finding]:
         yield from self.findings

@@ -18,6 +18,9 @@ MISSING_START = LOG_START
 GONE_SEGMENT = "gone-segment"
 """The kind of note for a gap that only the notes on closed segments tell from one of compaction."""
 
+REMOTE_OBJECT = "remote-object"
+"""The kind of finding for a loss within the remote tier, which no repair changes."""
+
 
 class CannotRepairError(Exception):
     """The repair stopped. Another repair continues from any changes that it made."""
@@ -141,6 +144,7 @@ class PartitionReport:
         epochs: (leader epoch, first offset) as the batches have them.
         evidence, verdict: as startup would have them if it read everything; None for a running broker.
         readable: False after an I/O error, in which case the offsets are unknown.
+        has_remote_tier: the named store has its manifest. A higher log start would delete records there.
     """
 
     path: str
@@ -159,6 +163,7 @@ class PartitionReport:
     readable: bool = True
     evidence: Evidence | None = None
     verdict: Verdict | None = None
+    has_remote_tier: bool = False
 
     def add(self, finding: Finding) -> None:
         """Add a finding, or only count it if the limit is reached."""

@@ -49,6 +49,7 @@ class NamedCopy:
 
     Args:
         batches: what `stage_lost` has taken already. `take_rest` adds to it.
+        is_remote: the directory has downloads from the remote tier.
     """
 
     def __init__(
@@ -58,10 +59,13 @@ class NamedCopy:
         partition: tuple[PartitionToExamine, PartitionReport],
         copy: str,
         batches: dict[int, list[tuple[str, int, int]]],
+        *,
+        is_remote: bool = False,
     ) -> None:
         self._disk = disk
         self._target, self._report = partition
-        self._copy = copy
+        self._is_remote = is_remote
+        self._name = f"the remote tier of {self._target.name}" if is_remote else copy
         self._segments = segments_in(disk, copy)
         self._batches = batches
         self._epochs = read_epochs(disk, self._target.path)
@@ -98,11 +102,17 @@ class NamedCopy:
                 continue
             text = f"its records from offset {offsets.start} on cannot be taken, because {why}"
             if is_given_up:
-                raise CannotRepairError(
-                    f"{self._copy}: {text}. To give them up, repeat this command without --copy-from; "
-                    "for a standalone broker, --restore puts the whole copy in the partition's place"
-                )
-            record(self._copy, text)
+                raise CannotRepairError(f"{self._name}: {text}. {self._way_out(mode)}")
+            record(self._name, text)
+
+    def _way_out(self, mode: str) -> str:
+        if not self._is_remote:
+            return (
+                "To give them up, repeat this command without --copy-from; "
+                "for a standalone broker, --restore puts the whole copy in the partition's place"
+            )
+        text = "To give them up, repeat this command without --remote-url"
+        return f"{text}, and with {offsets_options(self._report)}" if mode == "drop-batches" else text
 
     def _take(self, finding: Finding, loss: Finding, *, may_split: bool) -> str | None:
         """Stage the copy's batches of one range. Return why not; None also if it has none."""
@@ -126,9 +136,13 @@ class NamedCopy:
         runs = _runs(headers)
         if offsets.stop == NO_END:  # nothing shows that the log went further than the copy
             offsets = range(offsets.start, runs[-1].stop)
-        if runs != [offsets] and not may_split:
+        # The rest of a lost end stays a loss, whose markers and cost the next examination works out.
+        is_end = offsets.stop > self._report.log_end_offset
+        is_shortened = self._is_remote and is_end and runs == [range(offsets.start, runs[0].stop)]
+        is_part = runs != [offsets] and not is_shortened
+        if is_part and not may_split:
             return _PART
-        if runs != [offsets] and (loss.markers or loss.loss.hidden_records or _splits_transaction(headers)):
+        if is_part and (loss.markers or loss.loss.hidden_records or _splits_transaction(headers)):
             return _TRANSACTIONS
         for run in runs:
             self._stage(run)
@@ -170,6 +184,12 @@ class NamedCopy:
             lost = Loss(first_offset=first, last_offset=stop - 1, records=stop - first)
             yield replace(part, offset=first, loss=lost, leader_epoch=epochs.get(first, loss.leader_epoch))
             part = replace(part, position=part.end)  # the corrupt bytes are removed once
+
+
+def offsets_options(report: PartitionReport) -> str:
+    """Return the options that let `drop-batches` give up all of a log's losses."""
+    ranges = (_offsets(one) for one in losses_of(report) if one.severity is Severity.DAMAGE)
+    return " ".join(f"--offsets {one.start}-{'' if one.stop == NO_END else one.stop - 1}" for one in ranges)
 
 
 def _offsets(loss: Finding) -> range:

@@ -179,13 +179,14 @@ class _Changes:
     def drop(self, loss: Finding) -> bool:
         """Replace lost offsets without using them again; return whether that is possible."""
         plan, last_offset = self._plan, loss.loss.last_offset
+        keeps_start = plan.target.keeps_start or plan.report.has_remote_tier
         if loss.kind == MISSING_START or not self._segments:
             if loss.file in self._segments:
                 self._first_path = loss.file
             elif self._first_path and loss.loss.first_offset == plan.target.log_start_offset:
                 # The log start offset falls only if a segment begins there.
                 self._first_path = file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
-            elif loss.loss.first_offset in self.batches or (plan.target.keeps_start and self._segments):
+            elif loss.loss.first_offset in self.batches or (keeps_start and self._segments):
                 self._first_path = (
                     self._first_path or file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
                 )
@@ -214,7 +215,8 @@ class _Changes:
             if loss.loss.first_offset in self.batches and self.drop(loss):
                 continue
             if loss.kind == MISSING_START:
-                plan.log_start = loss.loss.last_offset + 1
+                if not (plan.report.has_remote_tier and self.drop(loss)):
+                    plan.log_start = loss.loss.last_offset + 1
                 continue
             if loss.kind != "log-end":
                 self._ends[loss.file] = loss.position or 0

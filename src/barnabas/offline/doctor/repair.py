@@ -26,7 +26,7 @@ from barnabas.offline.doctor.backup import LINKED_ENDINGS, Backup, free_name
 from barnabas.offline.doctor.backup_mark import BACKUP_FILE, unlist
 from barnabas.offline.doctor.batches import records_in
 from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport
-from barnabas.offline.doctor.examination import Examination, examine_locked
+from barnabas.offline.doctor.examination import Examination
 from barnabas.offline.doctor.findings import CannotRepairError as CannotRepairError  # noqa: PLC0414 - re-exported
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.named_copy import NamedCopy
@@ -37,6 +37,7 @@ from barnabas.offline.doctor.partition import (
     PartitionToExamine,
 )
 from barnabas.offline.doctor.planning import Batches, Plan, plan_repair
+from barnabas.offline.doctor.remote_copy import downloaded_losses, examine_again, require_remote_tier
 from barnabas.offline.doctor.rewriting import (
     REBUILD_MARKER,
     TEMPORARY_SUFFIX,
@@ -67,12 +68,12 @@ from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.file_calls import give_to_directory_owners, literal
+from barnabas.tiered.store import StoreError
 
 Partitions = Sequence[tuple[PartitionToExamine, PartitionReport]]
 
 _BYTES_MAX = 2**31 - 1
 _PARTS_SHOWN_MAX = 10
-_OF_REMOTE_TIER = "remote-object", "remote-tier"
 _FILE_TIME_STEP_S = 2
 """The coarsest resolution of modification times."""
 
@@ -134,26 +135,24 @@ def repair(
         jobs: how many processes examine the result.
 
     Raises:
-        CannotRepairError, OSError: the repair failed. The error's notes list the changes made so far.
+        CannotRepairError, OSError, StoreError: the repair failed. The error's notes list its changes so far.
     """
     disk = OsDisk()
     done, staged = Repaired(), dict(batches or {})
-    of_remote = {
-        report.path: [f for f in report.findings if f.kind in _OF_REMOTE_TIER]
-        for _, report in found.partitions
-    }
+    if mode == "drop-batches" and any(report.has_remote_tier for _, report in found.partitions):
+        # What is left to drop, and which transactions that cuts, shows only once the remote part is back.
+        done = replace(repair(found, mode="lossless", backup_to=backup_to, scope=scope, jobs=jobs), left=0)
     try:
         if _repair_metadata(disk, found, mode, backup_to, done, scope=scope):
-            examine_locked(found, jobs=1)  # the topics' ids and configs are known now
+            examine_again(found, jobs=1)  # the topics' ids and configs are known now
         if _put_back(disk, found, continued, backup_to, done, scope=scope):
-            examine_locked(found, jobs=1)
+            examine_again(found, jobs=1)
         for target, report in found.partitions:
-            if copy := (copies or {}).get(target.path):
-                staged[target.path] = taken = stage_lost(disk, found, target, report, copy)
-                NamedCopy(disk, found, (target, report), copy, taken).take_rest(mode, scope, done.record)
-            elif target.path not in staged:
-                is_wanted = mode != "truncate" and scope.has(target.name)
-                staged[target.path] = stage_lost(disk, found, target, report, None) if is_wanted else {}
+            copy = (copies or {}).get(target.path)
+            if not copy and (target.path in staged or mode == "truncate" or not scope.has(target.name)):
+                staged.setdefault(target.path, {})
+                continue
+            _stage(disk, found, (target, report), copy, staged, mode=mode, scope=scope, done=done)
         for root in found.roots:
             with changing(root.path, backup_to, done) as backup:
                 mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
@@ -167,7 +166,7 @@ def repair(
                     for target, report in mine
                 }
                 _repair_root(disk, found, root, needed, backup, mode, done, scope)
-    except (CannotRepairError, OSError) as error:
+    except (CannotRepairError, OSError, StoreError) as error:
         for action in done.actions:
             error.add_note(f"{action.path}: {action.what}")
         for copy in done.copies:
@@ -176,11 +175,31 @@ def repair(
     finally:
         _remove_staged(disk, staged.values())
     if done.copies:
-        examine_locked(found, jobs=jobs)
-        for _, report in found.partitions:
-            report.add_all(of_remote.get(report.path, ()))
+        examine_again(found, jobs=jobs)
     done.left += sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
     return done
+
+
+def _stage(
+    disk: Disk,
+    found: Examination,
+    partition: tuple[PartitionToExamine, PartitionReport],
+    copy: str | None,
+    staged: dict[str, Batches],
+    *,
+    mode: str,
+    scope: Scope,
+    done: Repaired,
+) -> None:
+    """Add to `staged` a log's lost batches from its quarantine, the remote tier and a named copy."""
+    target, report = partition
+    with downloaded_losses(disk, found, target, report) as remote:
+        staged[target.path] = taken = stage_lost(disk, found, target, report, copy, remote=remote)
+        for source in filter(None, (remote, copy)):
+            named = NamedCopy(disk, found, partition, source, taken, is_remote=source == remote)
+            named.take_rest(mode, scope, done.record)
+    if mode == "drop-batches" and not scope.offsets:
+        require_remote_tier(disk, found, target, report, taken)
 
 
 def _remove_staged(disk: Disk, staged: Collection[Batches]) -> None:
@@ -458,6 +477,12 @@ def _recovery_points(root: RootReport, mine: Partitions) -> dict[TopicPartition,
             )
         if root.clean or key not in points:
             points[key] = max(points.get(key, 0), report.written_end_offset)
+        if not report.has_remote_tier:
+            continue
+        for one in report.findings:
+            # The remote tier may put back only a part of a lost end, and the rest must still show as lost.
+            if one.severity is Severity.DAMAGE and one.loss.last_offset >= report.log_end_offset:
+                points[key] = max(points[key], one.loss.last_offset + 1)
     return points
 
 

@@ -4,7 +4,15 @@ from collections.abc import Hashable
 from dataclasses import replace
 
 from barnabas.offline.doctor.examination import Examination
-from barnabas.offline.doctor.findings import GONE_SEGMENT, Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import (
+    GONE_SEGMENT,
+    REMOTE_OBJECT,
+    Finding,
+    Fix,
+    Loss,
+    PartitionReport,
+    Severity,
+)
 from barnabas.offline.doctor.partition import PartitionToExamine
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_repair import header_at
@@ -28,9 +36,19 @@ SEGMENT_BYTES_MAX = 2**31 - 1
 
 
 def stage_lost(
-    disk: Disk, found: Examination, target: PartitionToExamine, report: PartitionReport, copy: str | None
+    disk: Disk,
+    found: Examination,
+    target: PartitionToExamine,
+    report: PartitionReport,
+    copy: str | None,
+    *,
+    remote: str | None = None,
 ) -> dict[int, list[tuple[str, int, int]]]:
-    """Write what can replace a log's losses to temporary files in its directory. Raises OSError."""
+    """Write what can replace a log's losses to temporary files in its directory. Raises OSError.
+
+    Args:
+        remote: a directory with downloads from the remote tier.
+    """
     # Only a named copy fills the gap of a torn end. The quarantine may have the records of a former history.
     losses = {
         loss: one
@@ -42,6 +60,7 @@ def stage_lost(
         return {}
     files = {
         copy: segments_in(disk, copy) if copy else [],
+        **({remote: segments_in(disk, remote)} if remote else {}),
         QUARANTINE: quarantined_segments(disk, target.path),
     }
     sources: dict[Hashable, Source] = {
@@ -82,6 +101,8 @@ def losses_of(report: PartitionReport) -> dict[Finding, Finding]:
     """
     losses = {}
     for one in report.findings:
+        if one.kind == REMOTE_OBJECT:
+            continue
         if one.gap is not None and one.gap.records:
             losses[one] = replace(one, severity=Severity.DAMAGE, loss=one.gap, gap=None)
         elif one.kind == GONE_SEGMENT:
