@@ -455,6 +455,7 @@ class OpeningLog:
         if self._unapplied is None:
             return
         (segment, checked), self._unapplied = self._unapplied, None
+        stored_epoch = self._epochs.latest_epoch
         if segment is self._unflushed[0]:
             # The file may list epochs whose batches were lost. The scan restores the others.
             self._epochs.truncate_from_end(segment.base_offset)
@@ -463,6 +464,10 @@ class OpeningLog:
         self._producers.take_snapshot()
         apply_scan(segment, checked, self._epochs, self._producers)
         self._checked_bytes += checked.valid_bytes
+        is_first_local = self.evidence.tiered and segment is self._segments.first
+        if is_first_local and self._epochs.epoch_for(segment.base_offset) > stored_epoch:
+            # That epoch may have begun in segments that are gone. The remote tier's manifest knows where.
+            self._epochs.truncate_from_start(segment.base_offset)
 
     def _restore_producers(self, offset: int) -> None:
         """Load the producer state as of the base offset at which the scan begins."""
