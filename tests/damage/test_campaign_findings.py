@@ -1,4 +1,4 @@
-"""One short case of each fault that test_operator_campaign.py has found."""
+"""Short cases of the faults that test_operator_campaign.py has found."""
 
 import shutil
 from contextlib import ExitStack
@@ -6,9 +6,13 @@ from random import Random
 
 import pytest
 
+from barnabas.storage.log_notes import SYNCED_FILE
 from tests.damage.campaign.accidents import move_back
 from tests.damage.campaign.clients import Clients
+from tests.damage.campaign.segments import records_in
 from tests.damage.campaign.site import PARTITION, Site
+
+pytestmark = pytest.mark.extended
 
 
 class Scene:
@@ -91,3 +95,83 @@ def test_a_rebuild_by_doctor_does_not_hide_a_replicas_gone_segment_from_its_brok
     scene.segments[0].with_suffix(".index").unlink()
     assert scene.doctor("--repair", "lossless").exit_code == 0
     assert scene.served() == scene.records
+
+
+@pytest.mark.parametrize("with_doctor", [False, True])
+def test_a_replica_that_was_never_flushed_fetches_its_first_segments_again(scene_of, with_doctor):
+    scene = scene_of(replicas=(1, 2), is_killed=True)
+    for name in ("leader-epoch-checkpoint", SYNCED_FILE):
+        (scene.log / name).unlink(missing_ok=True)
+    if with_doctor:
+        scene.segments[0].unlink()
+        scene.doctor("--repair", "lossless")
+    else:
+        scene.move_away(scene.segments[0])
+    assert scene.served() == scene.records
+
+
+def _with_store(scene):
+    return "--remote-url", scene.site.store.as_uri()
+
+
+@pytest.mark.parametrize("lost", [slice(1, 2), slice(None)], ids=["a middle segment", "all segments"])
+def test_doctor_takes_from_the_remote_tier_what_it_would_drop(scene_of, lost):
+    scene = scene_of("tiered", "transactional")
+    uploaded = [one for one in scene.records if one.offset < int(scene.segments[-1].stem)]
+    scene.move_away(*scene.segments[lost])
+    refusal = scene.doctor("--repair", "drop-batches")
+    assert (refusal.exit_code, "--remote-url" in refusal.stderr) == (2, True)
+    assert scene.doctor("--repair", "drop-batches", *_with_store(scene)).exit_code == 0
+    scene.served()
+    assert set(uploaded) <= set(scene.clients.consume(1, read_committed=False))
+    assert scene.clients.produce()[0].offset > scene.records[-1].offset
+
+
+def test_doctor_drops_nothing_from_a_tiered_log_with_the_url_of_another_store(scene_of, tmp_path):
+    scene = scene_of("tiered")
+    scene.move_away(scene.segments[1])
+    (empty := tmp_path / "empty").mkdir()
+    refusal = scene.doctor("--repair", "drop-batches", "--remote-url", empty.as_uri())
+    assert (refusal.exit_code, "check the URL" in refusal.stderr) == (2, True)
+    assert scene.doctor("--repair", "drop-batches", *refusal.stderr.split()[-4:]).exit_code == 0
+
+
+@pytest.mark.parametrize("mode", ["lossless", "drop-batches", "truncate"])
+def test_offsets_that_are_in_neither_tier_can_be_repaired(scene_of, mode):
+    scene = scene_of("tiered")
+    scene.served()
+    scene.clients.configure("remote.copy.lag.ms", 10**7)
+    scene.clients.write(30)
+    records = scene.served()
+    scene.site.stop(1)
+    shutil.copytree(scene.log, scene.copy, dirs_exist_ok=True)
+    scene.move_away(*sorted(scene.log.glob("*.log"))[:-2])
+    intact = records_in(scene.log) | records_in(scene.site.store)
+    assert "in neither tier" in scene.doctor(*_with_store(scene)).output
+    copy = ("--copy-from", scene.copy) if mode == "lossless" else ()
+    assert scene.doctor("--repair", mode, *copy, *_with_store(scene)).exit_code == 0
+    assert scene.served() == [one for one in records if copy or one in intact]
+
+
+def test_a_gap_after_segments_that_return_to_a_tiered_log_is_noticed(scene_of):
+    scene = scene_of("tiered")
+    scene.segments[1].unlink()
+    away = scene.move_away(scene.segments[0])
+    scene.served()
+    scene.site.stop(1)
+    move_back(scene.log, away)
+    assert scene.doctor().exit_code == 1
+    assert scene.doctor("--repair", "lossless", *_with_store(scene)).exit_code == 0
+    assert scene.served() == scene.records
+
+
+def test_remote_segments_are_served_if_a_kill_lost_the_start_of_their_leader_epoch(scene_of):
+    scene = scene_of("tiered", is_killed=True)
+    outdated = (scene.log / "leader-epoch-checkpoint").read_bytes()
+    scene.served()
+    scene.clients.write(45)
+    records = scene.served()
+    scene.site.kill(1)
+    (scene.log / "leader-epoch-checkpoint").write_bytes(outdated)
+    assert "in neither tier" not in scene.doctor(*_with_store(scene)).output
+    assert scene.served() == records

@@ -98,7 +98,13 @@ def with_own_evidence(
         notes = log_notes.read_segments(disk, path)
         closed = {(file_stem(path, one.base_offset) + LOG_SUFFIX, one.size, one.next_base) for one in notes}
         gapless = None if evidence.gapless is None else {one[0] for one in closed if one[2] >= 0}
-        evidence = replace(evidence, closed=closed, gapless=gapless)
+        first = min((one.base_offset for one in notes), default=None)
+        if gapless is not None and evidence.tiered:
+            # Segments before all noted ones were put back, and a gap after them would hide remote records.
+            stems = (name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX))
+            early = (stem for stem in filter(is_offset, stems) if first is None or int(stem) < first)
+            gapless |= {f"{path}/{stem}{LOG_SUFFIX}" for stem in early}
+        evidence = replace(evidence, closed=closed, gapless=gapless, first_closed=first)
     if evidence.compacted and evidence.gapless_from is not None:
         # An interrupted compaction may have left gaps up to the segment that follows its files.
         left = [name[:OFFSET_DIGITS] for name in names if name.endswith(LEFT_BY_SWAPS)]

@@ -28,6 +28,7 @@ class Evidence:
         compacted: it is or was compacted, so synced segments may have gaps between them.
         gapless_from: compaction never reached this offset; None if that is unknown.
         closed: the path, size and next base offset of segments, as they were closed or last found sound.
+        first_closed: the lowest base offset in `closed`.
         gapless: the paths of the segments that `closed` describes, which are known to have had no gap after
             them. After any other there may be one. None if the log cannot have gaps unless `compacted`.
         restored: its segments came back from the quarantine, so all of it counts as synced.
@@ -57,6 +58,7 @@ class Evidence:
     was_deleting: bool = False
     expires: bool = True
     acks_after_sync: bool = False
+    first_closed: int | None = None
 
     @property
     def synced_to(self) -> int:
@@ -278,7 +280,9 @@ def lost_start(files: LogFiles, evidence: Evidence) -> int | None:
     first, start = files.first_offset, evidence.deleted_to
     if first is None or evidence.tiered or evidence.was_tiered or start >= first:
         return None
-    signs = (*files.lost_segments, files.epochs_start, evidence.noted_start)
+    signs = [*files.lost_segments, files.epochs_start, evidence.noted_start]
+    if files.epochs_start is None and evidence.kept_start is None and not start:
+        signs.append(evidence.first_closed)  # a log that was never flushed has no other copy of its start
     known = [one for one in signs if one is not None and one < first]
     return max(min(known), start) if known else None
 
