@@ -18,7 +18,8 @@ AREAS = {
     "durability": "crash damage power_loss",
     "repair": """
         damage/test_histories.py damage/test_no_false_alarms.py damage/test_only_proof.py
-        damage/test_real_brokers.py damage/test_second_faults.py
+        damage/test_operator_campaign.py damage/test_real_brokers.py damage/test_second_faults.py
+        damage/test_seeded_runs.py
     """,
     "server": "console golden net redrive registry security server tiered transcripts",
     "limits": "server/test_route_loads.py",

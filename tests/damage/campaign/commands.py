@@ -76,6 +76,8 @@ class Commands:
             self._restored(backup, int(claim[1]))
         else:
             self._announce(node_id, lines, may_drop="drop-batches" in options)
+            if "--remote-url" in options:  # records that the tier has put back may lack their marker
+                self._ledger.announce(node_id, (), hidden=sum(map(int, re.findall(r"may hide (\d+)", text))))
             self._check_taken(log, copy, text)
             if copy is not None and not any(_refuses(line, copy) for line in lines):
                 self._ledger.held[COPY] |= self._ledger.intact(copy)

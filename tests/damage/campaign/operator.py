@@ -54,7 +54,7 @@ class Operator:
         site, ledger = self._site, self._ledger
         for node_id in sorted(ledger.in_neither_tier):
             self._is_tier_in_doubt = True
-            if not (self._backup and self._is_new("backup", node_id) and self._use_backup(node_id)):
+            if not (self._backup and self._is_new("tier", node_id) and self._use_backup(node_id)):
                 self._use_other_replicas(node_id)
             return True
         for node_id in sorted(ledger.gone):
