@@ -7,7 +7,7 @@ import pytest
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
 from tests.damage.operator import advice, copy_again, doctor, follow
-from tests.damage.world import ROOT, TOPICS, Standalone, World
+from tests.damage.world import ROOT, TOPICS, Standalone, World, files_of
 from tests.support.efforts import seeds
 
 ROUNDS = 7
@@ -114,15 +114,13 @@ def heal(world, node_id, caplog, tmp_path):
     assert world.services(node_id).logs.registry.damaged() == {}
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("kind", [Standalone, World])
-@pytest.mark.parametrize("seed", seeds(2, 60, 600))
-def test_every_served_record_is_the_acknowledged_one(kind, seed, tmp_path, caplog):
+def run_history(kind, seed, tmp_path, caplog, rounds=ROUNDS):
+    """Return the final files of each broker."""
     chance = Random(seed)
     with kind() as world:
         world.written = 1000
         world.create()
-        for _ in range(ROUNDS):
+        for _ in range(rounds):
             write_transactions(world, chance)
             node_id = make_fault(world, chance, tmp_path)
             settle(world)
@@ -133,3 +131,11 @@ def test_every_served_record_is_the_acknowledged_one(kind, seed, tmp_path, caplo
             world.run_until(world.is_in_sync)
             world.check_served()
         assert all(world.records(topic) or world.offset(topic, -1) for topic in TOPICS)
+        return {node_id: files_of(world.disks[node_id]) for node_id in world.replicas}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("kind", [Standalone, World])
+@pytest.mark.parametrize("seed", seeds(2, 60, 600))
+def test_every_served_record_is_the_acknowledged_one(kind, seed, tmp_path, caplog):
+    run_history(kind, seed, tmp_path, caplog)
