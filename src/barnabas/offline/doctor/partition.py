@@ -417,9 +417,9 @@ class _Examination:
             gap = replace(missing(size, due, base, "offset-gap"), cause=cause)
             self._add_flaw(finding_of(gap, before.path, self._synced_to()))
         elif (chain := self._gone.get(base_offset_of(before.path))) and base > self._evidence.deleted_to:
-            gap = finding_of(missing(size, chain[0].next_base, base, GONE_SEGMENT), before.path, EVERYTHING)
+            gone = finding_of(missing(size, chain[0].next_base, base, GONE_SEGMENT), before.path, EVERYTHING)
             cause = f"{gone_text(chain)}; --copy-from puts them back"
-            self._add_flaw(replace(gap, severity=Severity.NOTE, fix=Fix.NONE, cause=cause))
+            self._add_flaw(replace(gone, severity=Severity.NOTE, fix=Fix.NONE, cause=cause))
         elif not self._target.compacted:
             self._add_flaw(replace(found, cause=f"{cause}, as after compaction"))
 

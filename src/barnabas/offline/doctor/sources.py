@@ -60,7 +60,7 @@ def stage_lost(
         return {}
     files = {
         copy: segments_in(disk, copy) if copy else [],
-        **({remote: segments_in(disk, remote)} if remote else {}),
+        remote: segments_in(disk, remote) if remote else [],
         QUARANTINE: quarantined_segments(disk, target.path),
     }
     sources: dict[Hashable, Source] = {

@@ -101,7 +101,7 @@ def with_own_evidence(
         first = min((one.base_offset for one in notes), default=None)
         if gapless is not None and evidence.tiered:
             # Segments before all noted ones were put back, and a gap after them would hide remote records.
-            stems = (name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX))
+            stems = [name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX)]
             early = (stem for stem in filter(is_offset, stems) if first is None or int(stem) < first)
             gapless |= {f"{path}/{stem}{LOG_SUFFIX}" for stem in early}
         evidence = replace(evidence, closed=closed, gapless=gapless, first_closed=first)
