@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.damage.campaign.runs import run_seed
 from tests.damage.campaign.segments import digests
-from tests.damage.test_histories import run_history
-from tests.damage.test_operator_campaign import run_seed
+from tests.damage.random_histories import run_history
 from tests.damage.world import Standalone, World
 from tests.support.efforts import seeds
 
