@@ -1,9 +1,11 @@
 """A broker finds, follows and obeys only its own active controller, in the simulator."""
 
+import math
 from functools import partial
 
 import pytest
 
+from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
 from barnabas.metadata.snapshot_records import image_records
 from barnabas.protocol import messages as m
@@ -142,6 +144,48 @@ def test_r30_brokers_whose_controller_was_reset_to_an_older_epoch_exit_and_chang
     assert "shutting down: the controllers were reset or restored" in caplog.text
 
 
+def quorum_of(stage, node_id):
+    return stage.services(node_id).replication.controller.quorum
+
+
+@pytest.mark.parametrize(("outdated", "stopped"), [(1, []), (2, [1])])
+def test_r30_only_a_majority_in_an_older_epoch_stops_a_broker(stage, outdated, stopped):
+    stage.depose_controller(claims_to_lead=True)
+    stage.run_for(3000)
+    quorum = quorum_of(stage, 1)
+    quorum.voters |= {198: ("localhost", 198), 199: ("localhost", 199)}
+    stage.reused |= dict.fromkeys((CONTROLLER, 198)[:outdated], DEPOSED)
+    quorum.channel("metadata").reset("the connection broke")
+    stage.run_for(5000)
+    stage.reused.clear()
+    stage.run_for(3000)
+    assert exited(stage) == stopped
+
+
+def test_a_broker_searches_again_if_only_new_connections_reach_another_node(stage, caplog):
+    start_other_cluster(stage)
+    stage.reused[CONTROLLER] = STRANGER
+    quorum_of(stage, 1).channel("heartbeat").reset("the connection broke")
+    stage.run_for(6000)
+    assert f"localhost:{CONTROLLER} has {OTHER_CLUSTER_ID}" in caplog.text
+    assert "move the directory" not in caplog.text
+
+
+def test_a_mistyped_address_brings_no_advice_to_move_the_directory(stage, caplog):
+    start_other_cluster(stage)
+    stage.stop(1)
+    stage.start(1, controller_quorum_bootstrap_servers=f"localhost:{STRANGER},localhost:{CONTROLLER}")
+    assert "wrong cluster id" in caplog.text
+    assert "move the directory" not in caplog.text
+
+
+def test_a_new_broker_warns_if_it_adopts_an_id_that_not_every_address_has_confirmed(stage, caplog):
+    stage.start(4, controller_quorum_bootstrap_servers=f"localhost:{CONTROLLER}")
+    assert "joining the cluster" not in caplog.text
+    stage.start(5, controller_quorum_bootstrap_servers=f"localhost:199,localhost:{CONTROLLER}")
+    assert f"joining the cluster {CLUSTER_ID}, although localhost:199 did not" in caplog.text
+
+
 def test_brokers_whose_only_controller_has_a_new_cluster_id_say_so_and_keep_serving(stage, caplog):
     start_other_cluster(stage)
     stage.reused = {CONTROLLER: STRANGER, DEPOSED: STRANGER}
@@ -182,6 +226,58 @@ def large_snapshot(stage):
         entry = m.AlterClientQuotasRequestEntryData(entity=[user], ops=[rate])
         stage.ask(1, m.AlterClientQuotasRequest(entries=[entry]))
     stage.controller.controller.log.write_snapshot(stage.image)
+
+
+class SlowLink(Link):
+    """A large response takes 4 s, and moves all that time."""
+
+    def __init__(self, loop, *link, **_):
+        super().__init__(loop, *link)
+        self._timers, self._is_moving = loop, False
+
+    def since_progress_ms(self):
+        return 0 if self._is_moving else math.inf
+
+    def receive(self, frame):
+        self._is_moving = bool(frame) and len(frame) > 5000
+        if self._is_moving:
+            self._timers.call_later(4000, partial(self._arrive, frame))
+        else:
+            super().receive(frame)
+
+    def _arrive(self, frame):
+        self._is_moving = False
+        super().receive(frame)
+
+
+@pytest.mark.usefixtures("large_snapshot")
+def test_a_slow_download_is_progress_although_another_controller_is_down(stage, monkeypatch):
+    monkeypatch.setattr("barnabas.server.cluster_member.OutboundConnection", SlowLink)
+    stage.start(
+        4,
+        controller_quorum_bootstrap_servers=f"localhost:199,localhost:{CONTROLLER}",
+        controller_quorum_fetch_snapshot_max_bytes=10_000,
+        initial_broker_registration_timeout_ms=3000,
+    )
+    assert 4 in stage.image.brokers
+
+
+@pytest.mark.usefixtures("large_snapshot")
+def test_a_download_that_starts_over_is_no_progress(stage):
+    feed = stage.controller.services.feed
+    read = feed.read_snapshot
+
+    def read_only_the_start(wanted, max_bytes):
+        if wanted.position:
+            raise ApiError(E.SNAPSHOT_NOT_FOUND)
+        return read(wanted, max_bytes)
+
+    feed.read_snapshot = read_only_the_start
+    stage.client.call_later(30_000, partial(pytest.fail, "the startup neither ends nor times out"))
+    with pytest.raises(StartError):
+        stage.start(
+            4, controller_quorum_fetch_snapshot_max_bytes=10_000, initial_broker_registration_timeout_ms=3000
+        )
 
 
 def start_with_breaks(stage, monkeypatch, limit_bytes):

@@ -42,6 +42,8 @@ TOO_OLD: Final = (
     "raise it to 3.7 or later with kafka-features upgrade"
 )
 _CONTROLLER_ENDPOINTS: Final = 2
+_REFUSALS_MAX: Final = 20
+"""About two seconds of one request's retries."""
 
 
 @dataclass(slots=True)
@@ -104,10 +106,12 @@ class MetadataObserver:
         self._uncommitted: deque[LogRecord] = deque()
         self._backoff_ms = 0
         self._download: _Download | None = None
-        self._last_leader: tuple[Address, int] | None = None  # its own address, and its epoch
+        self._served_epoch: int | None = None  # of the last leader that served metadata
+        self._outdated: set[Address] = set()  # the controllers that have since reported an older one
         self._wrong_addresses: set[Address] = set()
         self._offered_ids: dict[Address, str] = {}
         self._progress_ms = -math.inf
+        self._furthest_piece = 0, 0  # a snapshot's end offset, and the most bytes downloaded of it
         self._waiting: dict[Callable[[], None], int] = {}
 
     @property
@@ -138,10 +142,12 @@ class MetadataObserver:
         """Return the time since the observer last got further in a backlog of metadata.
 
         The records that a caught-up observer receives do not count: Apache Kafka writes some all the time.
-        After a failure, a response counts only once it is complete, since its bytes may have arrived before.
+        A controller that has failed may repeat bytes, so its response counts only once it is complete.
         """
         since_ms = self._quorum.clock.monotonic_ms() - self._progress_ms
-        return since_ms if self.failures else min(since_ms, self._channel.since_progress_ms())
+        if address_text(*self._quorum.address) in self.failures:
+            return since_ms
+        return min(since_ms, self._channel.since_progress_ms())
 
     def _note_progress(self) -> None:
         self._progress_ms = self._quorum.clock.monotonic_ms()
@@ -232,6 +238,12 @@ class MetadataObserver:
             return
         for node in response.brokers:
             self._quorum.voters.setdefault(node.broker_id, (node.host, node.port))
+        if self.cluster_id is None and (silent := self._silent_addresses()):
+            _log.warning(
+                "joining the cluster %s, although %s did not report a cluster id; "
+                "set CLUSTER_ID so that a wrong address cannot lead a new broker into another cluster",
+                response.cluster_id, ", ".join(silent),
+            )  # fmt: skip
         self.cluster_id = self.cluster_id or response.cluster_id
         self._fetch()
 
@@ -254,6 +266,9 @@ class MetadataObserver:
             if address not in self._offered_ids and address_text(*address) not in self.failures
         ]
 
+    def _silent_addresses(self) -> list[str]:
+        return sorted(self.failures.keys() - {address_text(*address) for address in self._offered_ids})
+
     def _name_other_cluster(self, response: m.DescribeClusterResponse) -> None:
         """Report a controller that has refused this broker's cluster id, with its own id if it gives that."""
         if response.error_code:
@@ -264,13 +279,15 @@ class MetadataObserver:
             self._try_another(error_name(ErrorCode.INCONSISTENT_CLUSTER_ID), self._fetch)
 
     def _other_cluster(self, their_id: str, again: Callable[[], None]) -> None:
-        if self._last_leader is None:
+        if self._served_epoch is not None:
+            advice = "the address is wrong or was reused, or the controllers were reset"
+        elif self._is_last_candidate():
             advice = (
                 "correct the address, or move the directory away to start empty, "
                 "or use `barnabas cluster convert` for a standalone one"
             )
         else:
-            advice = "the address is wrong or was reused, or the controllers were reset"
+            advice = "correct the address"
         self._wrong_address(
             f"wrong cluster id: this broker has {self.cluster_id}, but the controller at "
             f"{address_text(*self._quorum.address)} has {their_id}; {advice}",
@@ -279,11 +296,14 @@ class MetadataObserver:
 
     def _wrong_address(self, why: str, again: Callable[[], None]) -> None:
         """Skip an address that has no controller of this cluster. Startup fails if every address is wrong."""
-        if self._last_leader is None:
-            self._wrong_addresses.add(self._quorum.address)
-            if self._wrong_addresses.issuperset(self._quorum.known_addresses()):
+        if self._served_epoch is None:
+            if self._is_last_candidate():
                 raise MetadataError(why)
+            self._wrong_addresses.add(self._quorum.address)
         self._try_another(why, again)
+
+    def _is_last_candidate(self) -> bool:
+        return {*self._wrong_addresses, self._quorum.address}.issuperset(self._quorum.known_addresses())
 
     def _fetch(self) -> None:
         if self.voters.is_refused:
@@ -332,7 +352,14 @@ class MetadataObserver:
         if data.error_code:
             self._redirected(data)
             return
-        self._last_leader = quorum.voters.get(data.current_leader.leader_id, quorum.address), quorum.epoch
+        if quorum.refusals >= _REFUSALS_MAX:
+            why = "new connections to this address do not reach the active controller"
+            quorum.refusals = 0
+            self._channel.reset(why)
+            self._try_another(why, self._fetch)
+            return
+        self._served_epoch = quorum.epoch
+        self._outdated.clear()
         if data.snapshot_id.end_offset >= 0:
             if self._download is None or self._download.leader_epoch != quorum.epoch:
                 self._download = _Download(quorum.epoch, data.snapshot_id.end_offset, data.snapshot_id.epoch)
@@ -365,15 +392,17 @@ class MetadataObserver:
     def _leader_of_older_epoch(self, epoch: int) -> None:
         """Skip a controller that has missed an election, or raise if the quorum has gone back in time.
 
-        A controller stores its epoch. So if the last known leader is itself part of a working quorum in an
-        older epoch, it has lost its data, and so have the controllers that elected it.
+        A majority of the voters elected the last leader, and stored its epoch. So if a majority is in an
+        older epoch, it has lost its data. Fewer prove nothing: the others can still elect a leader.
         """
-        if self._last_leader is not None:
-            address, led_epoch = self._last_leader
-            if address == self._quorum.address and epoch < led_epoch:
+        if self._served_epoch is not None and epoch < self._served_epoch:
+            self._outdated.add(self._quorum.address)
+            voters = set(self._quorum.voters.values()) or set(self._quorum.known_addresses())
+            if 2 * len(self._outdated & voters) > len(voters):
                 raise MetadataError(
-                    f"the controllers were reset or restored: the one at {address_text(*address)} has led "
-                    f"the quorum in epoch {led_epoch}, but is now in epoch {epoch}"
+                    f"the controllers were reset or restored: the quorum has had a leader in epoch "
+                    f"{self._served_epoch}, but most of its voters are now in an older one, such as the "
+                    f"controller at {address_text(*self._quorum.address)} in epoch {epoch}"
                 )
         self._try_another(
             f"it is in epoch {epoch}, but this broker has seen epoch {self.leader_epoch}, "
@@ -440,8 +469,10 @@ class MetadataObserver:
                 return
             piece = response.topics[0].partitions[0]
             content.extend(piece.unaligned_records)
-            self._note_success()
-            self._note_progress()
+            if (end_offset, len(content)) > self._furthest_piece:
+                self._furthest_piece = end_offset, len(content)
+                self._note_success()
+                self._note_progress()
             if len(content) < piece.size:
                 self._fetch_snapshot(download)
                 return

@@ -41,6 +41,7 @@ class Quorum:
         voters: the addresses known by node id. They can include former voters.
         cluster_id: None until a broker with empty directories has learnt it.
         epoch: the newest quorum epoch that a controller of this cluster has reported.
+        refusals: how many connections in a row have reached a node at `address` that is not the leader.
     """
 
     def __init__(
@@ -56,7 +57,7 @@ class Quorum:
         self.address = bootstrap[0]
         self.voters: dict[int, Address] = {}
         self.cluster_id: str | None = None
-        self.epoch = 0
+        self.epoch = self.refusals = 0
         self.clock = clock
         self._bootstrap = bootstrap
         self._node_id = node_id
@@ -82,12 +83,14 @@ class Quorum:
         response = yield m.FetchRequest(cluster_id=self.cluster_id, topics=[topic])
         errors = [one.error_code for topic in response.responses for one in topic.partitions]
         if response.error_code or errors != [ErrorCode.NONE]:
+            self.refusals += 1
             raise ClientError(f"{address_text(*address)} is not the active controller")
+        self.refusals = 0
 
     def note_epoch(self, epoch: int) -> None:
         """If this epoch is newer, drop the connections that were confirmed before it. `send` retries."""
         if epoch > self.epoch:
-            self.epoch = epoch
+            self.epoch, self.refusals = epoch, 0
             for purpose, channel in self._channels.items():
                 if purpose != METADATA:
                     channel.reset("the quorum has a newer epoch")
@@ -98,7 +101,7 @@ class Quorum:
     def switch_to(self, address: Address) -> None:
         """Send to this controller from now on. Requests in flight to another one fail, and `send` retries."""
         if address != self.address:
-            self.address = address
+            self.address, self.refusals = address, 0
             for channel in self._channels.values():
                 channel.reset("the active controller changed")
 

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
+from barnabas.base.errors import ErrorCode
 from barnabas.client.errors import error_name
 from barnabas.cluster.quorum import Quorum
 from barnabas.metadata.batches import LogRecord
@@ -68,7 +69,7 @@ class VoterCheck:
         self._quorum.send("requests", m.DescribeQuorumRequest(topics=[topic]), self._described)
 
     def _described(self, response: Any) -> None:
-        if response is not None and response.error_code:
+        if response is not None and response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             _log.info(
                 "the controller does not list its voters (%s), so DescribeQuorum will not show this broker; "
                 "to change that, allow this broker's principal to describe the cluster",
@@ -76,7 +77,7 @@ class VoterCheck:
             )
             self._compare(self._image.controllers)
             self.may_use_id = False  # a voter that has never run has no registration
-        elif response is None or response.topics[0].partitions[0].error_code:
+        elif response is None or response.error_code or response.topics[0].partitions[0].error_code:
             self._quorum.retry(self._ask_static_quorum)
         else:
             self._compare({voter.replica_id for voter in response.topics[0].partitions[0].current_voters})
