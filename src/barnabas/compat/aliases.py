@@ -789,7 +789,7 @@ PARAMETERS: dict[str, dict[str, str]] = {
 `old=new` is a renamed one.
 """
 
-_WITHOUT_STEPS = "clock", "expiry_ms", ".compat.clocks:WithoutSteps"
+_WITHOUT_STEPS = "clock", "expiry_ms hold", ".compat.clocks:WithoutSteps"
 _TIMELINE = "clock", "expiry_ms", ".base.timeline:Timeline"
 
 COMPLETED: dict[str, dict[str, tuple[str, str, str]]] = {
@@ -805,10 +805,12 @@ COMPLETED: dict[str, dict[str, tuple[str, str, str]]] = {
     "metadata.metadata_log": {"MetadataLog.__init__": _WITHOUT_STEPS},
     "server.cluster_member": {"ClusterMember.__init__": _WITHOUT_STEPS},
     "server.controller_node": {"ControllerNode.__init__": _TIMELINE},
+    "storage.loading.directory_loading": {"LogOpening.__init__": _WITHOUT_STEPS},
     "storage.log_cleaner.cleaner": {"LogCleaner.__init__": _WITHOUT_STEPS},
     "storage.log_manager": {"LogManager.__init__": _WITHOUT_STEPS},
     "storage.retention": {"RetentionRules.at_present": _WITHOUT_STEPS},
     "storage.segment_factory": {"SegmentFactory.__init__": _WITHOUT_STEPS},
+    "tiered.context": {"TieredContext.__init__": _WITHOUT_STEPS},
 }  # fmt: skip
 """Module -> method -> a parameter, the members that its argument now needs, and what adds missing ones."""
 
