@@ -9,8 +9,8 @@ from unittest import mock
 
 from barnabas.coordinator.runtime import log_loader
 from barnabas.protocol import messages as m
-from barnabas.replica.grants import Grants
 from harness.security import acl_request, quota_request
+from tests.fast_path.reference import without_extension
 from tests.fast_path.stage import Client, running
 from tests.fast_path.traffic import AUTHORIZER, state_of
 from tests.fuzz.native_cases import corrupted, unpadded
@@ -283,8 +283,6 @@ def play(seed, steps, directory, corruption_rate, *, is_fast):
         )
         # No seed controls the real page cache, and a shard that prefetches its log loads some steps later.
         stack.enter_context(mock.patch.object(log_loader, "COLD_READ_TRIES_MAX", 0))
-        for name in () if is_fast else ("append_records", "append_built"):
-            stack.enter_context(mock.patch.object(Grants, name, return_value=False))
         broker = stack.enter_context(
             running(directory, seed=seed, is_fast=is_fast, segment_bytes=30_000, settings=settings)
         )
@@ -306,8 +304,12 @@ def play(seed, steps, directory, corruption_rate, *, is_fast):
 
 def compare(seed, steps, directory=None, corruption_rate=0.03):
     """Assert that both paths agree. Return the counts by decline, and of members by group type."""
-    expected, _ = play(seed, steps, directory and directory / "python", corruption_rate, is_fast=False)
-    found, paths = play(seed, steps, directory and directory / "fast", corruption_rate, is_fast=True)
+    python = directory and directory / "python"
+    reference = without_extension(play, seed, steps, python, corruption_rate, is_fast=False)
+    try:
+        found, paths = play(seed, steps, directory and directory / "fast", corruption_rate, is_fast=True)
+    finally:
+        expected, _ = reference.result()
     for number, (one, other) in enumerate(zip(found, expected, strict=True)):
         for part, expected_part in zip(one, other, strict=True):
             assert part == expected_part, (seed, number, one[0], part, expected_part)

@@ -1,21 +1,19 @@
 """A topic setting that is added as CONTRIBUTING.md says works at once, beside the unchanged C extension."""
 
 import re
-import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
-import barnabas
 from barnabas.base.errors import ErrorCode
 from barnabas.net.local_client import ask, socket_path
-from barnabas.replica.fast_settings import IMPLEMENTED, WITHOUT_EFFECT
+from barnabas.replica.fast_settings import IMPLEMENTED, KNOWN_RULES, WITHOUT_EFFECT
+from barnabas.storage.batch_validation import ValidationRules
 from barnabas.storage.log_config import LogConfig
 from harness import toolchain
 from harness.batches import current_batch
 from harness.broker import BarnabasBroker
 from harness.wire import Wire
+from tests.fast_path.package_copy import copy_package, insert, python_of, served_in_c
 
 BATCH = current_batch(1, 200)
 
@@ -32,17 +30,10 @@ def documented_setting():
     return [block.strip() for block in re.findall(r"```\w+(.*?)```", recipe, re.DOTALL)]
 
 
-def insert(path, before, line):
-    """Put a line before the one that starts with `before`, with its indentation."""
-    text, count = re.subn(rf"(?m)^( *)(?={re.escape(before)})", rf"\1{line}\n\1", path.read_text())
-    assert count == 1, before
-    path.write_text(text)
-
-
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
     folder = tmp_path_factory.mktemp("new_setting")
-    copy = shutil.copytree(Path(barnabas.__file__).parent, folder / "src" / "barnabas")
+    copy = copy_package(folder)
     for (row, field, use), first_line in (
         (documented_setting(), "error = self.access_error(request.current_leader_epoch, params."),
         (APPEND_SETTING, "if acks == -1 and self.is_under_min_isr:"),
@@ -50,13 +41,8 @@ def broker(tmp_path_factory):
         insert(copy / "config" / "topic_table.py", '("cleanup.policy", LIST', row)
         insert(copy / "storage" / "log_config.py", "file_delete_delay_ms: int", field)
         insert(copy / "replica" / "partition.py", first_line, use)
-    program = ["env", f"PYTHONPATH={copy.parent}", sys.executable, "-m", "barnabas"]
-    with BarnabasBroker(folder, program=program) as broker:
+    with BarnabasBroker(folder, program=[*python_of(copy), "-m", "barnabas"]) as broker:
         yield broker
-
-
-def served_in_c(broker, api):
-    return ask(socket_path(str(broker.data_dir)), "statistics")["request_paths"][api].get("", 0)
 
 
 def test_a_new_read_setting_applies_and_is_explained(broker):
@@ -93,3 +79,4 @@ def test_a_new_append_setting_applies_to_a_partition_in_steady_state(broker):
 def test_each_listed_setting_exists_and_is_listed_once():
     assert IMPLEMENTED.isdisjoint(WITHOUT_EFFECT)
     assert set(LogConfig.__slots__) >= IMPLEMENTED | WITHOUT_EFFECT
+    assert set(ValidationRules.__slots__) >= KNOWN_RULES

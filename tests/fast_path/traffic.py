@@ -26,6 +26,7 @@ from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.system.worker import run_inline
 from harness.wire import decode_response
+from tests.fast_path.reference import without_extension
 from tests.fast_path.stage import Client, Coordinator, running
 from tests.fast_path.steady import latest_offsets_request
 from tests.fuzz.native_cases import corrupted, unpadded
@@ -491,6 +492,7 @@ def load_into_page_cache(partitions):
                 file.read()
 
 
+@mock.patch.object(index_pages, "PAGE_ENTRIES", 2)
 def play(
     seed,
     steps,
@@ -544,11 +546,14 @@ def play(
     return [*trace, *broker.files().items()], paths
 
 
-@mock.patch.object(index_pages, "PAGE_ENTRIES", 2)
 def compare(seed, steps, directory=None, **options):
     """Assert that both paths give the same results, and return the fast run's request counts by path."""
-    expected, _ = play(seed, steps, directory and directory / "python", is_fast=False, **options)
-    found, paths = play(seed, steps, directory and directory / "fast", is_fast=True, **options)
+    python = directory and directory / "python"
+    reference = without_extension(play, seed, steps, python, is_fast=False, **options)
+    try:
+        found, paths = play(seed, steps, directory and directory / "fast", is_fast=True, **options)
+    finally:
+        expected, _ = reference.result()
     for number, (one, other) in enumerate(zip(found, expected, strict=True)):
         assert one == other, f"seed {seed}, step {number}: {one[0]}"
     return paths

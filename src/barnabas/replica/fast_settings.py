@@ -1,12 +1,13 @@
-"""The fields of `LogConfig` that the fast path knows. A topic that sets any other is served by Python.
+"""The fields of `LogConfig` and `ValidationRules` that the fast path knows. Python serves all others.
 
-So a new topic setting works as soon as the Python path uses it. Add it here only once the extension
-implements it, or if it cannot change what a Produce or Fetch does.
+So a new topic setting or validation rule works as soon as the Python path uses it. Add it here only once the
+extension implements it, or if it cannot change what a Produce or Fetch does.
 """
 
 from dataclasses import fields
 from typing import Final
 
+from barnabas.storage.batch_validation import ValidationRules
 from barnabas.storage.log_config import LogConfig
 
 IMPLEMENTED: Final = frozenset((
@@ -30,9 +31,21 @@ WITHOUT_EFFECT: Final = frozenset((
     "unclean_leader_election_enable",
 ))  # fmt: skip
 
+KNOWN_RULES: Final = frozenset((
+    "codec", "compression_level", "is_compacted", "max_decompressed_message_bytes", "max_message_bytes",
+    "timestamp_after_max_ms", "timestamp_before_max_ms", "timestamp_type",
+))  # fmt: skip
+"""The `Grant` passes these to the extension, except the level: only Python compresses."""
+
 _UNKNOWN: Final = [one for one in fields(LogConfig) if one.name not in IMPLEMENTED | WITHOUT_EFFECT]
+_UNKNOWN_RULES: Final = [one for one in fields(ValidationRules) if one.name not in KNOWN_RULES]
 
 
 def sets_unknown_setting(config: LogConfig) -> bool:
     """Return whether a setting that neither table lists differs from its default."""
     return any(getattr(config, one.name) != one.default for one in _UNKNOWN)
+
+
+def has_unknown_rule(rules: ValidationRules) -> bool:
+    """Return whether a rule that `KNOWN_RULES` does not list differs from its default."""
+    return any(getattr(rules, one.name) != one.default for one in _UNKNOWN_RULES)

@@ -22,9 +22,9 @@ from barnabas.native import extension
 from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decode_quickly
-from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.protocol.record_batch import HEADER_BYTES, TimestampType
 from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Postponed, Read
-from barnabas.replica.fast_settings import sets_unknown_setting
+from barnabas.replica.fast_settings import has_unknown_rule, sets_unknown_setting
 from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
@@ -32,8 +32,9 @@ from barnabas.replica.produce import INTERNAL_TOPICS, BuiltBatch
 from barnabas.storage import log_read
 from barnabas.storage.append_info import FetchDataInfo
 from barnabas.storage.batch_scan import BatchHead
+from barnabas.storage.batch_validation import ValidationRules
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
-from barnabas.storage.log_config import INT64_MAX, TimestampType
+from barnabas.storage.log_config import INT64_MAX
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import BatchMetadata
 from barnabas.storage.producer_state.replay import apply_head
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
     from barnabas.system.cold_reads import ColdReads
 
 _CODECS: Final = tuple(Codec)
+_LOG_APPEND_TIME: Final = TimestampType.LOG_APPEND_TIME
 
 
 class Decline(StrEnum):
@@ -130,13 +132,15 @@ class Grant:
         self.leader_epoch = partition.leader_epoch
         self.followers = partition.replica_set.followers
         self.may_have_aborts = self.segment.may_have_aborts
-        decline = self._allow_appends()
+        decline, rules = self._allow_appends(), partition.validation_rules()
         self.may_replicate = not decline and not self.is_leader
-        self.produce_decline = decline or self._allow_producers()
+        if has_unknown_rule(rules):
+            decline = Decline.CONFIG
+        self.produce_decline = decline or self._allow_producers(rules)
         self.may_build = not decline and self.is_leader and not partition.is_under_min_isr
         self.built_bytes_max = 0
-        if self.may_build and self.config.message_timestamp_type is not TimestampType.LOG_APPEND_TIME:
-            self.built_bytes_max = 0 if partition.validation_rules().codec else self.config.max_message_bytes
+        if self.may_build and not rules.codec and rules.timestamp_type is not _LOG_APPEND_TIME:
+            self.built_bytes_max = rules.max_message_bytes
 
     def _allow_appends(self) -> Decline | None:
         """Set the limits within which the fast path may append, or return why it may not.
@@ -167,9 +171,9 @@ class Grant:
         self.timestamp_max = min(first_timestamp + config.roll_ms - segment.jitter_ms, INT64_MAX)
         return None
 
-    def _allow_producers(self) -> Decline | None:
+    def _allow_producers(self, rules: ValidationRules) -> Decline | None:
         """Set the rules under which the fast path accepts produced batches, or return why it accepts none."""
-        partition, config = self.partition, self.config
+        partition = self.partition
         replicas = partition.replica_set
         self.is_only_replica = not replicas.followers
         is_replicated = len(replicas.isr) > 1 or self.is_only_replica
@@ -179,14 +183,13 @@ class Grant:
             return Decline.PARTITION
         if self.is_only_replica and self.log.producers.awaits_high_watermark:
             return Decline.TRANSACTION  # advancing the high watermark would also end a transaction
-        codec = partition.validation_rules().codec
-        self.codec = -1 if codec is None else int(codec)
-        self.stamps_time = config.message_timestamp_type is TimestampType.LOG_APPEND_TIME
-        self.batch_bytes_max = config.max_message_bytes
-        self.record_bytes_max = config.max_decompressed_message_bytes
-        self.needs_keys = config.compact
-        self.before_max_ms = config.message_timestamp_before_max_ms
-        self.after_max_ms = config.message_timestamp_after_max_ms
+        self.codec = -1 if rules.codec is None else int(rules.codec)
+        self.stamps_time = rules.timestamp_type is _LOG_APPEND_TIME
+        self.batch_bytes_max = rules.max_message_bytes
+        self.record_bytes_max = rules.max_decompressed_message_bytes
+        self.needs_keys = rules.is_compacted
+        self.before_max_ms = rules.timestamp_before_max_ms
+        self.after_max_ms = rules.timestamp_after_max_ms
         return None
 
     # Called by the extension

@@ -108,7 +108,7 @@ class Partition:
         log.high_watermark_advanced(self._high_watermark.message_offset)
         self.traffic = PartitionTraffic()
         self.quiet_readers: QuietReaders | None = None
-        self._rules_config: LogConfig | None = None  # the rules are built on the first append
+        self._rules_config: LogConfig | None = None  # the rules are built on first use
         self._rules: ValidationRules
 
     @property
