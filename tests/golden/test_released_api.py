@@ -1,5 +1,6 @@
 """Every module, name and argument of each release can still be used."""
 
+import copy
 import importlib
 import inspect
 import json
@@ -14,6 +15,8 @@ from types import FunctionType
 
 import pytest
 
+from barnabas.fetch.attempt import ReadAttempt
+from barnabas.fetch.reader import FetchReader
 from barnabas.protocol import messages as m
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
@@ -280,3 +283,52 @@ def test_a_transport_without_the_newer_members_still_serves_a_connection(monkeyp
     assert bench.connection.tcp_state() is None
     bench.connection.begin_stopping()
     assert bench.transport.is_closed
+
+
+def test_a_wrapper_for_removed_parameters_has_the_signature_that_it_accepts():
+    from barnabas.fetch.request import serve_fetch
+
+    own = list(inspect.signature(serve_fetch.__wrapped__).parameters)
+    assert sorted(inspect.signature(serve_fetch).parameters) == sorted([*own, "asked"])
+    with pytest.raises(TypeError):
+        check_calls(serve_fetch, [(f"renamed_{name}", "POSITIONAL_OR_KEYWORD", True) for name in own])
+
+
+@pytest.mark.parametrize("how", ["class", "subclass"])
+def test_a_replacement_for_read_with_the_released_signature_still_serves_a_cold_fetch(monkeypatch, how):
+    original, attempts = FetchReader.read, []
+
+    def read(self, params, requests, *, is_first, counted=True, records_bytes=0):
+        attempts.append(self.withheld[0])
+        return original(
+            self, params, requests, is_first=is_first, counted=counted, records_bytes=records_bytes
+        )
+
+    if how == "class":
+        monkeypatch.setattr(FetchReader, "read", read)
+    else:
+        monkeypatch.setattr("barnabas.fetch.service.FetchReader", type("Own", (FetchReader,), {"read": read}))
+    reader, params = ColdBroker().fetches.reader, replica_setup.fetch_params()
+    with pytest.raises(ColdReadError):
+        reader.current_read(params, [replica_setup.ask(60)], attempt=reader.first_attempt(), is_first=True)
+    results, size, _ = reader.current_read(
+        params, [replica_setup.ask(60)], attempt=ReadAttempt(), is_first=True
+    )
+    results[0].records.release()
+    assert (size > 0, reader.withheld) == (True, None)
+
+    broker, outcomes = replica_setup.Broker(), []
+    broker.fetches.fetch(params, [replica_setup.ask(0)], outcomes.append)
+    broker.append()
+    broker.settle()
+    assert ([one.records_bytes for one in outcomes], len(attempts)) == ([replica_setup.BATCH_BYTES], 4)
+
+
+@pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy])
+def test_a_copy_of_fetch_params_has_the_released_attributes(duplicate):
+    params = replica_setup.fetch_params()
+    params.checked, params.cold_tries, params.may_wait, params.when_parked = {1: 2}, 3, False, print
+    made = duplicate(params)
+    params.cold_tries = 4
+    assert (made.checked, made.cold_tries, made.may_wait, made.when_parked) == ({1: 2}, 3, False, print)
+    assert made.max_bytes == params.max_bytes

@@ -594,7 +594,9 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
     "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
     "storage.segment": {"LogSegment": {".compat.storage": "remembers"}},
-    "replica.fetch": {"FetchParams": {".compat.fetch_params": "checked cold_tries may_wait when_parked"}},
+    "replica.fetch": {
+        "FetchParams": {".compat.fetch_params": "checked cold_tries may_wait when_parked __getstate__"}
+    },
     "fetch.request": {"PendingFetch": {"": "respond_within_quota=finish"}},
     "handlers.request_log": {"RequestLogEntry": {".compat.fetch": "telling"}},
     "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},

@@ -19,7 +19,7 @@ def _wrap_reads() -> None:
     read_all, read_one, park = FetchReader.read, Partition.read, FetchService.park
 
     def with_tries(self: FetchReader, params: Any, *arguments: Any, **keywords: Any) -> Any:
-        if keywords.get("is_first") and not keywords.get("attempt"):
+        if keywords.get("is_first") and not keywords.get("attempt") and not self.withheld:
             attempt = keywords["attempt"] = self.first_attempt()
             attempt.deferrals_left -= params.cold_tries
             attempt.checked = params.checked
@@ -51,3 +51,8 @@ class FetchParams:
     cold_tries = _kept("cold_tries", 0)
     may_wait = _kept("may_wait", True)
     when_parked = _kept("when_parked", None)
+
+    def __getstate__(self) -> tuple[None, dict[str, object]]:
+        """Let `copy` and `pickle` carry the four attributes, as if they were still slots."""
+        state: Any = object.__getstate__(self)
+        return state[0], state[1] | _STATES.get(self, {})

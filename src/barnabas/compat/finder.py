@@ -64,6 +64,7 @@ class _AliasLoader:
         for owner, targets in MEMBERS.get(self._key, {}).items():
             for old, (target, new) in _moves(targets).items():
                 member = _Lent(target, owner, new) if target.startswith(".") else _Forwarded(target, new)
+                _refuse_clash(getattr(module, owner), old)
                 setattr(getattr(module, owner), old, member)
         for path, names in PARAMETERS.get(self._key, {}).items():
             owner, _, function = path.rpartition(".")
@@ -78,6 +79,21 @@ class _AliasLoader:
             function = vars(holder)[method]
             wrapper = _completing(parameter, names.split(), target, getattr(function, "__func__", function))
             setattr(holder, method, classmethod(wrapper) if isinstance(function, classmethod) else wrapper)
+
+
+def _refuse_clash(owner: type, name: str) -> None:
+    """Raise ImportError if a class has a member of its own that an alias would replace."""
+    for base in owner.__mro__[:-1]:
+        members = {**vars(base).get("__annotations__", {}), **vars(base)}
+        if name in members and not isinstance(members[name], _Forwarded | _Lent):
+            raise ImportError(clash_text(base, name))
+
+
+def clash_text(owner: type, name: str) -> str:
+    return (
+        f"{owner.__module__} defines {owner.__qualname__}.{name}, but MEMBERS in barnabas/compat/aliases.py "
+        "keeps that name for released programs; choose another name, or remove the alias if they agree"
+    )
 
 
 def _completing(parameter: str, members: list[str], target: str, function: Any) -> Any:
@@ -107,6 +123,7 @@ def _converting(target: str, names: set[str], function: Any) -> Any:
             keywords = import_module(target, _PACKAGE).convert(**keywords)
         function(self, *arguments, **keywords)
 
+    call.__signature__ = _widened(function, sorted(names), by_position=False)  # type: ignore[attr-defined]
     return call
 
 
@@ -125,8 +142,25 @@ def _ignoring(names: list[str], function: Any) -> Any:
             keywords.pop(old, None)
         return function(*arguments[:count], **keywords)
 
-    del call.__wrapped__  # or `inspect` would report the shorter signature
+    call.__signature__ = _widened(function, names, by_position=True)  # type: ignore[attr-defined]
     return call
+
+
+def _widened(function: Any, names: list[str], *, by_position: bool) -> object:
+    """Return a function's signature with optional parameters added. `old=new` can stand in for `new`."""
+    from inspect import Parameter, signature  # noqa: PLC0415 - `import barnabas` does not need it
+
+    own = signature(function)
+    renamed = {name.partition("=")[2] for name in names}
+    parameters, is_optional = [], False
+    for one in own.parameters.values():
+        is_optional = one.name in renamed or (is_optional and one.kind is Parameter.POSITIONAL_OR_KEYWORD)
+        parameters.append(one.replace(default=None) if is_optional and one.default is one.empty else one)
+    for name in names:
+        old, _, new = name.partition("=")
+        kind = Parameter.POSITIONAL_OR_KEYWORD if by_position and not new else Parameter.KEYWORD_ONLY
+        parameters.append(Parameter(old, kind, default=None))
+    return own.replace(parameters=sorted(parameters, key=attrgetter("kind")))
 
 
 def _moves(targets: dict[str, str]) -> dict[str, tuple[str, str]]:

@@ -49,6 +49,7 @@ class FetchReader:
 
     Attributes:
         remote_wait_ms: `remote.fetch.max.wait.ms`; 0 without tiered storage.
+        withheld: the `attempt` and `trace` of the current call, if a replacement for `read` drops them.
     """
 
     __slots__ = (
@@ -62,6 +63,7 @@ class FetchReader:
         "_watermark_moved",
         "is_throttled",
         "remote_wait_ms",
+        "withheld",
     )
 
     def __init__(
@@ -86,6 +88,7 @@ class FetchReader:
         self._verifier = verifier
         self._of_damaged: FetchVerifier | None = None
         self.remote_wait_ms = 0
+        self.withheld: tuple[ReadAttempt | None, ReadTrace | None] | None = None
 
     @property
     def selects_replicas(self) -> bool:
@@ -96,7 +99,7 @@ class FetchReader:
         """Return the state of a read that raises ColdReadError instead of blocking, a few times."""
         return ReadAttempt(self._cold_tries_max)
 
-    def read(
+    def read(  # noqa: PLR0912 - one pass, without a call for each partition
         self,
         params: FetchParams,
         requests: Sequence[FetchPartition],
@@ -125,6 +128,8 @@ class FetchReader:
         results: list[FetchPartitionResult] = []
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
+        if attempt is None and self.withheld:
+            attempt, trace = self.withheld
         attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
         may_wait, by_name = attempt.may_wait, self._partitions.by_name
         try:
@@ -167,6 +172,21 @@ class FetchReader:
             release_records(results)
             raise cold
         return results, records_bytes, urgent
+
+    _own_read = read
+    if TYPE_CHECKING:
+        current_read = read
+    else:
+
+        @property
+        def current_read(self):
+            """`read`, or a program's replacement for it, made to accept the keywords that `read` has now."""
+            read = self.read
+            if getattr(read, "__func__", None) is FetchReader._own_read:
+                return read
+            from barnabas.compat.replaced_read import with_current_keywords  # noqa: PLC0415
+
+            return with_current_keywords(self, read)
 
     def wait_for_downloads(self, params: FetchParams, results: Sequence[FetchPartitionResult]) -> None:
         """Make an empty fetch that needs remote data wait up to `remote.fetch.max.wait.ms`, as in Kafka."""

@@ -159,7 +159,7 @@ class FetchService:
             self._replicas.steps.run(self._serve_in_steps(fetch))
             return
         try:
-            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read(
+            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.current_read(
                 fetch.params, fetch.requests, attempt=fetch.attempt, is_first=fetch.reason is None
             )
         except ColdReadError as cold:
@@ -245,7 +245,7 @@ class FetchService:
             if is_gone(fetch.owner):  # it may close between a wait's end and this step
                 return
             try:
-                results, fetch.records_bytes, urgent = self.reader.read(
+                results, fetch.records_bytes, urgent = self.reader.current_read(
                     fetch.params,
                     fetch.requests[done : done + step],
                     attempt=fetch.attempt,

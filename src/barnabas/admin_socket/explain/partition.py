@@ -111,7 +111,7 @@ def explain_fetch(
         attempt: lets the read raise ColdReadError. Without it, the read waits for the disk.
     """
     trace = ReadTrace(requests[focus])
-    results, records_bytes, notable = reader.read(
+    results, records_bytes, notable = reader.current_read(
         params, requests, attempt=attempt, is_first=False, counted=False, trace=trace
     )
     try:

@@ -320,7 +320,7 @@ class DeadLetterQueues:
         attempt = reader.first_attempt()
         while True:
             try:
-                (result,), _, _ = reader.read(
+                (result,), _, _ = reader.current_read(
                     params, (request,), attempt=attempt, is_first=True, counted=False
                 )
             except ColdReadError as cold:
