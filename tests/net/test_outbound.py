@@ -1,11 +1,13 @@
 """Outbound connections against peers that work, refuse, stay silent or send garbage."""
 
+import math
 import random
 import socket
 import threading
 import time
 from contextlib import closing, contextmanager, suppress
 from functools import partial
+from unittest import mock
 
 import pytest
 
@@ -133,11 +135,20 @@ def test_a_frame_that_keeps_moving_outlasts_the_timeout(reactor, size, pace):
     assert len(response.response_data) == 19_900
 
 
-def test_a_response_that_stops_times_out_after_its_last_bytes(reactor):
-    with slow_peer(pieces_sent=5) as address:
-        began_s = time.monotonic()
+def test_a_response_that_stops_times_out_after_its_last_bytes(reactor, monkeypatch):
+    silences_ms, since_progress_ms = [], Channel.since_progress_ms
+
+    def note_silence(channel):
+        silences_ms.append(since_progress_ms(channel))
+        return silences_ms[-1]
+
+    monkeypatch.setattr(Channel, "since_progress_ms", note_silence)
+    timers = mock.patch.object(Reactor, "call_later", autospec=True, side_effect=Reactor.call_later)
+    with slow_peer(pieces_sent=5) as address, timers as call_later:
         assert exchange(reactor, address, [envelope()], 1000) == ([None], "no response in time")
-        assert time.monotonic() - began_s < 1.9, "not a second whole timeout"
+    checks = [call.args[1] for call in call_later.call_args_list if "_check_progress" in repr(call.args[2])]
+    assert checks == [1000, *(int(1000 - one) for one in silences_ms[:-1])], "not a second whole timeout"
+    assert 1000 <= silences_ms[-1] < math.inf
 
 
 @pytest.mark.slow

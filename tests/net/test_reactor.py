@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -323,10 +324,13 @@ def slow_reader(tmp_path: Path) -> Iterator[Running]:
 
 
 def test_shutdown_closes_slow_readers_at_the_deadline(tmp_path: Path) -> None:
-    with slow_reader(tmp_path) as running:
+    timers = mock.patch.object(Reactor, "call_later", autospec=True, side_effect=Reactor.call_later)
+    with slow_reader(tmp_path) as running, timers as call_later:
         started = time.monotonic()
         running.stop(deadline_ms=150)
-        assert 0.14 < time.monotonic() - started < 2
+        assert time.monotonic() - started > 0.14
+    cuts = [call.args[1] for call in call_later.call_args_list if "_cut_connections" in repr(call.args[2])]
+    assert cuts == [150]
 
 
 def test_a_second_stop_does_not_wait_for_the_deadline_of_the_first(tmp_path: Path) -> None:
