@@ -52,6 +52,44 @@ AREAS = {
 }
 """Area -> its folders and files in tests/. A listed file is not in the area of its folder."""
 
+AREAS_OF_PACKAGE = {
+    "admin_socket": "server stuck",
+    "backup": "backup",
+    "base": "simulation",
+    "cli": "server",
+    "client": "server interop",
+    "cluster": "simulation cluster faults",
+    "compat": "",
+    "config": "server",
+    "controller": "simulation takeover",
+    "coordinator": "simulation interop streams",
+    "diagnosis": "stuck",
+    "exploration": "testing bugs twins",
+    "fetch": "simulation server interop",
+    "handlers": "limits server interop",
+    "image": "release",
+    "launcher": "release",
+    "metadata": "simulation takeover",
+    "native": "simulation durability",
+    "net": "server network",
+    "offline": "repair backup",
+    "protocol": "simulation interop",
+    "quotas": "server",
+    "redrive": "server",
+    "registry": "server",
+    "replica": "simulation cluster faults",
+    "security": "server",
+    "server": "server cluster",
+    "sim": "simulation",
+    "storage": "durability repair simulation",
+    "system": "durability imitations",
+    "testing": "testing",
+    "tiered": "server",
+    "timing": "simulation",
+    "web": "server",
+}
+"""Package -> the areas that are nearest to it, the nearest first. `./dev test --changed` recommends them."""
+
 AREA_OF_PATH = {TESTS / path: area for area, paths in AREAS.items() for path in paths.split()}
 
 

@@ -1,21 +1,26 @@
 """Chooses the tests for `./dev test --changed`, from the mirrored layout and the imports.
 
 Nearly every test reaches nearly every module through the broker, so following all imports would choose all
-tests. A source file therefore gets its mirrored tests, its nearest importers among the tests, and the tests
-that notice its mutations. Shared test code gets every test that reaches it, and any other file the tests that
-name it.
+tests. A source file therefore gets its mirrored unit tests, and the differential test if the C extension
+repeats its work. Its related tests, for a longer run, are also its package's suite, its nearest importers
+among the tests, and the tests that notice its mutations. Shared test code gets every test that reaches it,
+and any other file the tests that name it.
 """
 
 import re
 import subprocess
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from harness.rules import Rule
+from tests.areas import AREAS_OF_PACKAGE, area_of
 from tests.checks.outlines import outline
 
 _HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
 _SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
+_REPEATED_IN_C = ("config", "coordinator", "fetch", "handlers", "native", "protocol", "replica", "storage")
+_BOUNDARY_TESTS = ("test_boundary.py", "test_broker_settings.py", "test_catalogue.py", "test_differential.py")
 
 
 class NoCheckoutError(Exception):
@@ -48,7 +53,28 @@ class Checkout:
         new = self._git("ls-files", "--others", "--exclude-standard")
         return self._git("diff", "--name-only", "--no-renames", "HEAD", "--") + new
 
+    def closest_tests(self, changed: Path) -> set[Path]:
+        """Return the few tests that are worth running after each edit."""
+        if not changed.is_relative_to(self._package):
+            return self.tests_for(changed)
+        found = {path for path in self._mirrored(changed) if path.is_relative_to(self._tests / "unit")}
+        found = found or self._nearest_tests(changed)
+        if self._package_of(changed) in _REPEATED_IN_C:
+            found |= self._only_tests(self._tests / "fast_path" / name for name in _BOUNDARY_TESTS)
+        return found
+
+    def areas_for(self, changed: Path) -> list[str]:
+        """Return the areas of slow tests that are nearest to a file, the nearest first."""
+        if changed.is_relative_to(self._package):
+            return AREAS_OF_PACKAGE.get(self._package_of(changed), "").split()
+        slow = (path for path in sorted(self.tests_for(changed)) if _HAS_SLOW_TESTS.search(self._texts[path]))
+        return [area for area, _ in Counter(map(area_of, slow)).most_common() if area]
+
+    def _package_of(self, source: Path) -> str:
+        return source.relative_to(self._package).parts[0]
+
     def tests_for(self, changed: Path) -> set[Path]:
+        """Return all related tests."""
         if changed.name == "conftest.py":
             return self._tests_below(changed.parent)
         if changed.parent == self._root and changed.name in _SETTINGS:
@@ -60,14 +86,6 @@ class Checkout:
             if not found and self._tests in folder.parents and not changed.match("test_*.py"):
                 found = self._tests_below(folder)
         return found
-
-    def slow_tests_for(self, changed: Path) -> set[Path]:
-        """Return the files with slow tests. For source, the users of its whole package count."""
-        found = self.tests_for(changed)
-        if changed.is_relative_to(self._package):
-            users = self._importers(changed.parent / "__init__.py")
-            found |= self._tests_reaching({one for one in users if one.is_relative_to(self._tests)})
-        return {path for path in found if _HAS_SLOW_TESTS.search(self._texts[path])}
 
     def _only_tests(self, paths: Iterable[Path]) -> set[Path]:
         return {

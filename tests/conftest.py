@@ -20,7 +20,8 @@ from tests.tiers import quick_tier
 
 # No deadlines: timing on a busy machine says nothing about the code.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("patient")
+settings.register_profile("seeded", settings.get_profile("patient"), derandomize=True)
+settings.load_profile("seeded")
 
 TESTS = Path(__file__).parent
 
@@ -93,6 +94,8 @@ def pytest_configure(config: pytest.Config) -> None:
     elif config.args_source is not config.ArgsSource.ARGS and not config.option.slow:
         config.option.tier = config.option.tier or "quick"  # plain `pytest`, which needs only Python
     EFFORT.set(config.getoption("--slow") + config.getoption("--exhaustive"))
+    if config.getoption("--exhaustive"):
+        settings.load_profile("patient")  # before the tests are imported, which is when they read it
     toolchain.PYTHON_ONLY.set(config.getoption("--tier") == "quick")
     if shown := config.getoption("--cpu-times"):
         config.pluginmanager.register(CpuTimes(shown))

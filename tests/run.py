@@ -13,6 +13,7 @@ import subprocess
 import sys
 import sysconfig
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -23,14 +24,20 @@ import pytest
 
 from harness import console, toolchain
 from harness.rules import load_rules
-from tests.areas import AREA_OF_PATH, AREAS, area_of
+from tests.areas import AREA_OF_PATH
 from tests.changes import Checkout, NoCheckoutError
 
 WORKERS = 4
 """For CI's two cores: tests spend almost half of their time waiting for clients, JVMs and timeouts."""
 
+CHANGED_WORKERS = 2
+"""Unit tests do not wait, and each further worker imports all of them again."""
+
 SLOW_WORKERS = 3
 """A full-size run can keep both cores busy by itself."""
+
+AREAS_MAX = 3
+"""Nobody runs more areas than this for one change."""
 
 OWN_FLAGS = frozenset(("--all", "--extended", "--changed", "--portable"))
 RETIRED_FLAGS = ("--compiled", "--trained")
@@ -196,7 +203,7 @@ def main(arguments: list[str]) -> int:
     left_out = [] if chosen or is_slow else [LEFT_OUT_SLOW]
     if "--changed" in flags:
         try:
-            chosen, areas = affected(Checkout(toolchain.TESTS.parent, load_rules()))
+            chosen, areas = affected(Checkout(toolchain.TESTS.parent, load_rules()), is_quick=is_quick)
         except NoCheckoutError as error:
             print(f"tests: {error}", file=sys.stderr)
             return pytest.ExitCode.USAGE_ERROR
@@ -205,7 +212,7 @@ def main(arguments: list[str]) -> int:
             return 0
         # First, or a final --debug would take a test file for its log and overwrite it.
         arguments = [*map(str, chosen), *arguments]
-        workers = min(workers, len(chosen))
+        workers = min(CHANGED_WORKERS if is_quick else workers, len(chosen))
         options = " ".join(f"--area {area}" for area in areas)
         left_out = [f"Slow areas to run: ./dev test {options}" if areas else "No slow area is affected."]
     if is_quick:
@@ -232,13 +239,15 @@ def usage_problem(flags: frozenset[str], arguments: list[str], *, is_slow: bool)
     return None
 
 
-def affected(checkout: Checkout) -> tuple[list[Path], list[str]]:
-    """Return the test files and the slow areas for the uncommitted change."""
-    files, areas = set(), set()
+def affected(checkout: Checkout, *, is_quick: bool = False) -> tuple[list[Path], list[str]]:
+    """Return the test files and the nearest slow areas for the uncommitted change."""
+    files, areas = set(), Counter()
     for changed in checkout.uncommitted():
-        files |= checkout.tests_for(changed)
-        areas.update(map(area_of, checkout.slow_tests_for(changed)))
-    return sorted(files), [area for area in AREAS if area in areas]
+        files |= checkout.closest_tests(changed)
+        if not is_quick:
+            files |= checkout.tests_for(changed)
+        areas.update(checkout.areas_for(changed)[:AREAS_MAX])
+    return sorted(files), [area for area, _ in areas.most_common(AREAS_MAX)]
 
 
 def run_pytest(arguments: list[str], workers: int, *, is_portable: bool) -> int:

@@ -11,7 +11,11 @@ permissions:
   contents: read
 
 jobs:
+  slow:
+    uses: ./.github/workflows/slow.yml
+
   build:
+    needs: slow
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:

@@ -397,7 +397,7 @@ _TEXT = st.text('a "\\{}[],:')
 
 
 @pytest.mark.extended
-@settings(derandomize=True, max_examples=50)
+@settings(max_examples=50)
 @given(
     st.recursive(
         st.none() | st.integers() | _TEXT,

@@ -24,7 +24,7 @@ PIECES = [
 ]
 
 
-@settings(derandomize=True, max_examples=300, deadline=None)
+@settings(max_examples=300, deadline=None)
 @given(COUNT, COUNT, COUNT, COUNT, st.integers(0, 999))
 def test_both_forms_of_a_duration_agree_with_timedelta(days, hours, minutes, seconds, ms):
     span = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds, milliseconds=ms)
@@ -40,7 +40,7 @@ def test_both_forms_of_a_duration_agree_with_timedelta(days, hours, minutes, sec
             parse_duration_ms(short.upper())
 
 
-@settings(derandomize=True, max_examples=300, deadline=None)
+@settings(max_examples=300, deadline=None)
 @given(st.integers(0, 250_000_000_000_000), st.integers(-1439, 1439))
 def test_a_time_is_read_back_to_the_millisecond(ms, zone_minutes):
     moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms)
@@ -49,7 +49,7 @@ def test_a_time_is_read_back_to_the_millisecond(ms, zone_minutes):
         assert parse_time_ms(text, NOW_MS) == ms
 
 
-@settings(derandomize=True, max_examples=3000, deadline=None)
+@settings(max_examples=3000, deadline=None)
 @given(st.lists(st.sampled_from(PIECES), max_size=8).map("".join) | st.text())
 def test_any_text_gives_a_number_that_fits_the_protocol_or_an_error_that_names_it(text):
     for parse in (parse_duration_ms, lambda text: parse_time_ms(text, NOW_MS)):

@@ -2,12 +2,15 @@
 
 import shutil
 import subprocess
+from pathlib import Path
 from unittest import mock
 
 import pytest
 
+import barnabas
 from harness.rules import Break, Rule
 from tests import run
+from tests.areas import AREAS, AREAS_OF_PACKAGE
 from tests.changes import Checkout
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
@@ -73,9 +76,33 @@ def test_a_mutated_file_chooses_the_tests_of_its_rule(root):
     assert root / test in Checkout(root, [rule]).tests_for(root / source)
 
 
-def test_only_files_with_slow_tests_name_an_area(root):
-    slow = Checkout(root).slow_tests_for(root / "src/barnabas/storage/log.py")
-    assert slow == {root / "tests/crash/test_importer.py"}
+@pytest.mark.parametrize(
+    ("changed", "chosen"),
+    [("storage/log.py", "differential mirrored"), ("base/ids.py", "importer")],
+)
+def test_the_quick_loop_has_the_mirrored_and_differential_tests_or_else_the_nearest(root, changed, chosen):
+    (root / "tests/fast_path").mkdir()
+    (root / "tests/fast_path/test_differential.py").touch()
+    found = Checkout(root).closest_tests(root / "src/barnabas" / changed)
+    assert sorted(path.stem.removeprefix("test_") for path in found) == chosen.split()
+
+
+def test_only_files_with_slow_tests_name_an_area(root, monkeypatch):
+    monkeypatch.setattr("tests.changes.area_of", lambda path: path.parent.name)
+    assert Checkout(root).areas_for(root / "constraints.txt") == ["crash"]
+
+
+def test_each_package_has_at_most_three_areas_and_so_has_each_change(root):
+    package = Path(barnabas.__file__).parent
+    assert set(AREAS_OF_PACKAGE) == {one.name for one in package.glob("[!_]*/") if one.is_dir()}
+    for areas in map(str.split, AREAS_OF_PACKAGE.values()):
+        assert len(areas) <= 3
+        assert set(areas) <= AREAS.keys()
+    for name in "storage", "base", "web":
+        (root / "src/barnabas" / name).mkdir(exist_ok=True)
+        (root / "src/barnabas" / name / "__init__.py").write_text("pass")
+    areas = run.affected(Checkout(root), is_quick=True)[1]
+    assert (areas[0], len(areas)) == ("simulation", 3)
 
 
 def test_new_edited_and_renamed_files_are_changes(root):

@@ -4,7 +4,7 @@ import contextlib
 import json
 
 import pytest
-from hypothesis import given, seed
+from hypothesis import given
 from hypothesis import strategies as st
 
 from barnabas.cli.record_text import (
@@ -150,7 +150,6 @@ documents = st.recursive(
 
 
 @pytest.mark.extended
-@seed(1)
 @given(st.sampled_from(["key", "headers", "partition", "timestamp_ms", "other"]), documents, documents)
 def test_the_value_field_of_a_json_line_is_kept_verbatim_whatever_field_precedes_it(field, before, inner):
     value = f"[1.10,  {json.dumps(inner)}]"

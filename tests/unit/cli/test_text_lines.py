@@ -3,7 +3,7 @@
 import contextlib
 
 import pytest
-from hypothesis import given, seed
+from hypothesis import given
 from hypothesis import strategies as st
 
 from barnabas.cli.record_text import InputError
@@ -33,7 +33,6 @@ def test_binary_data_is_split_at_newlines_and_otherwise_unchanged(data):
     assert split(data, 1) == split(data, 100) == data.split(b"\n")[:-1]
 
 
-@seed(1)
 @given(
     st.lists(st.sampled_from([b"\xff\xfe", b"\xfe\xff", b"\xef\xbb\xbf", b"\0", b"\r", b"\n", b"a", b"\xd8"]))
 )

@@ -1,7 +1,7 @@
 """The sources of settings, their precedence, and the errors that prevent startup."""
 
 import pytest
-from hypothesis import given, seed
+from hypothesis import given
 from hypothesis import strategies as st
 
 from barnabas.config.definitions import BROKER
@@ -183,7 +183,6 @@ _PIECES = ["SSL://", "${env:", "${file:", "${dir:", "/secrets/a", "\\u0000", "\\
 
 
 @pytest.mark.extended
-@seed(1)
 @given(
     st.sampled_from(["", "listener.name.ssl."]),
     st.sampled_from(_KEYS) | st.sampled_from(BROKER.names()) | st.text(),

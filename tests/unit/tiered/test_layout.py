@@ -4,7 +4,7 @@ import json
 from contextlib import suppress
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from barnabas.base.errors import ApiError
@@ -54,7 +54,6 @@ def test_version_1_objects_round_trip_and_corruption_or_a_newer_version_is_refus
         value.decode(sealed(line, 2), "key")
 
 
-@settings(derandomize=True)
 @given(st.recursive(st.none() | st.integers() | st.floats() | st.text(max_size=2), st.lists, max_leaves=12))
 def test_an_object_with_an_arbitrary_field_value_round_trips_or_is_refused_as_corrupt(field):
     for value, line in VERSION_1.items():
