@@ -62,13 +62,16 @@ class Destination:
         total_bytes, free_bytes = self._disk.space(parent if is_new else self.path)
         needed_bytes = size_bytes + spare_bytes(total_bytes)
         if total_bytes and free_bytes < needed_bytes:
-            raise BackupError(f"{self.path} needs {needed_bytes:,} free bytes, and has {free_bytes:,}")
+            raise BackupError(
+                f"{self.path} needs {needed_bytes:,} free bytes, and has {free_bytes:,}; "
+                "free some, or choose another folder"
+            )
         if is_new:
             self.path = tempfile.mkdtemp(".incomplete", f"{name}.", parent)
         os.mkdir(f"{self.path}/{INCOMPLETE}")
         if self._disk.list_dir(self.path) != [INCOMPLETE]:
             os.rmdir(f"{self.path}/{INCOMPLETE}")
-            raise BackupError(f"{self.path} is no longer empty")
+            raise BackupError(f"{self.path} is no longer empty; choose a new folder")
         self._mark(self.path)
         # Open before the first write, so that syncfs reports every write error.
         self._volume = self._opened.enter_context(closing(self._disk.open(f"{self.path}/{_MARKER_FILE}")))
@@ -112,7 +115,10 @@ class Destination:
                     end = min(position + _PIECE_BYTES, content.size)
                     piece = read_once(original, position, end - position)
                     if position + len(piece) < end:
-                        raise BackupError(f"the original of {path} is shorter than what was written to it")
+                        raise BackupError(
+                            f"the original of {path} is shorter than what was written to it; "
+                            "check it with barnabas doctor"
+                        )
                     on_copied(file.write_at(position, [piece]))
                     checksum = crc32c(piece, checksum)
                     if end % _SYNC_EVERY_BYTES == 0:

@@ -151,7 +151,11 @@ class LossConsent:
             refusal = result.error_message or error_name(result.error_code)
             if refusal != self._refusal:
                 self._refusal = refusal
-                _log.warning("cannot store the consent to an unclean election: %s", refusal)
+                _log.warning(
+                    "cannot store the consent to an unclean election: %s; "
+                    "check that the controller lets this broker alter the cluster's configs",
+                    refusal,
+                )
 
         def again() -> None:
             self._is_storing = False

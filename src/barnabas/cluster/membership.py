@@ -189,7 +189,10 @@ class Membership:
             )
 
         def give_up() -> None:
-            _log.warning("the controller did not confirm the controlled shutdown; stopping anyway")
+            _log.warning(
+                "the controller did not confirm the controlled shutdown; stopping anyway, so its "
+                "partitions wait for broker.session.timeout.ms"
+            )
             released()
 
         timers = self._call_later(_LONG_SHUTDOWN_MS, explain_wait), self._call_later(timeout_ms, give_up)

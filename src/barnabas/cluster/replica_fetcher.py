@@ -257,7 +257,10 @@ class ReplicaFetcher:
                 one.problem = why
             if stuck:
                 _log.error(
-                    "%d partitions cannot be replicated from broker %d: %s", len(stuck), self._leader_id, why
+                    "%d partitions cannot be replicated from broker %d: %s; check that broker",
+                    len(stuck),
+                    self._leader_id,
+                    why,
                 )
             request.session_epoch = INITIAL_EPOCH
             self._backoff_ms = self._next_backoff_ms(self._backoff_ms)

@@ -211,10 +211,14 @@ def _check_owner(known: Mapping[str, MetaProperties], node_id: int, cluster_id: 
     clusters = {path: properties.cluster_id for path, properties in known.items()}
     if len(set(clusters.values())) > 1:
         listed = ", ".join(f"{path}: {name}" for path, name in clusters.items())
-        raise MetadataError(f"log.dirs belong to different clusters ({listed})")
+        raise MetadataError(
+            f"log.dirs belong to different clusters ({listed}); remove the wrong one from log.dirs"
+        )
     existing = next(iter(clusters.values()), None)
     if cluster_id is not None and existing is not None and cluster_id != existing:
-        raise MetadataError(f"log.dirs belong to cluster {existing}, not to {cluster_id}")
+        raise MetadataError(
+            f"log.dirs belong to cluster {existing}, not to {cluster_id}; correct log.dirs or the cluster id"
+        )
     return existing
 
 

@@ -137,7 +137,9 @@ def _load(config: TlsConfig) -> tuple[ssl.SSLContext, KeyPem, list[Validity]]:
     try:
         return context, key, [Validity.of(certificate) for certificate in _certificates(key.text)]
     except ValueError as error:
-        _log.warning("the certificate's expiry cannot be read, so it is not monitored: %s", error)
+        _log.warning(
+            "the certificate's expiry cannot be read, so it is not monitored: %s; check the key store", error
+        )
         return context, key, []
 
 

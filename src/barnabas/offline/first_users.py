@@ -50,7 +50,7 @@ def add_first_user(settings: Settings, credentials: Sequence[messages.UserScramC
     )
     lock = disk.lock(f"{root}/.lock")
     if lock is None:
-        raise MetadataError(f"{root} is in use by another process")
+        raise MetadataError(f"{root} is in use by another process; stop its broker first")
     with closing(lock):
         entries = read_snapshot(disk, path, BOOTSTRAP_ID)
         voters = next((one.message for one in entries if one.control is ControlType.KRAFT_VOTERS), None)

@@ -308,7 +308,11 @@ class HostedPartitions:
             try:
                 deleted += self._remove_unknown(name)
             except ApiError as error:
-                logger.warning("cannot remove %s-%d, which is not in the metadata: %s", *name, error)
+                logger.warning(
+                    "cannot remove %s-%d, which is not in the metadata: %s; the next startup tries again",
+                    *name,
+                    error,
+                )
 
         if deleted:
             logger.info("deleted %d partitions of topics that were deleted before startup", deleted)
@@ -600,7 +604,7 @@ class HostedPartitions:
             remove(*name)
         except ApiError as error:
             # Its directory has failed. The other partitions must still be deleted.
-            logger.warning("the log of %s-%d was not deleted: %s", *name, error)
+            logger.warning("the log of %s-%d was not deleted: %s; the next startup tries again", *name, error)
         for topic_name, number in self._blocked.pop(_folded(name), ()):
             topic = self._image.topics.get(topic_name)
             if topic is not None and number in topic.partitions and (topic_name, number) in self._unopened:

@@ -142,9 +142,14 @@ class KeySet:
 
         def finished(error: OSError | None) -> None:
             if error is not None:
-                _log.warning("cannot read sasl.oauthbearer.jwks.endpoint.url: %s", error)
+                _log.warning(
+                    "cannot read sasl.oauthbearer.jwks.endpoint.url: %s; the previous keys stay in use", error
+                )
             elif not can_verify(found[-1]):
-                _log.warning("the OAUTHBEARER key set has no usable signature key, so no token is accepted")
+                _log.warning(
+                    "the OAUTHBEARER key set has no usable signature key, so no token is accepted; "
+                    "check sasl.oauthbearer.jwks.endpoint.url"
+                )
             is_same = found[-1].keys() == self.keys.keys()
             self._backoff_ms = next_backoff(
                 self._backoff_ms if is_same else 0, self._backoff_min_ms, self._backoff_max_ms

@@ -783,7 +783,7 @@ class Broker:
             if self.coordinators is not None:
                 self.coordinators.note_unchecked()
         except (ApiError, OSError) as error:
-            _log.error("the metadata log could not be closed: %s", error)
+            _log.error("the metadata log could not be closed: %s; the next startup recovers it", error)
             self._logs.release()
             return False
         return self._logs.shutdown(broker_epoch=self._controller.broker_epoch)

@@ -264,7 +264,11 @@ class ClusterMember:
         """
         node_id = self._settings.node_id
         for key in sorted(logs.registry.misfits - logs.registry.unopened.keys()):
-            _log.warning("%s does not end at its checkpointed offset; is it corrupt or replaced?", key)
+            _log.warning(
+                "%s does not end at its checkpointed offset; is it corrupt or replaced? "
+                "Unless it is now renamed to -stray and copied again, check it with barnabas doctor",
+                key,
+            )
             known = self.controller.image.partition(*key)
             if known and known.leader >= 0 and node_id not in (*known.isr, *known.eligible_leader_replicas):
                 logs.registry.set_aside(*key)

@@ -80,7 +80,7 @@ class ControllerNode:
         disk.make_dirs(path)
         lock = disk.lock(f"{path}/.lock")
         if lock is None:
-            raise MetadataError(f"{path} is in use by another process")
+            raise MetadataError(f"{path} is in use by another process; stop it, or use another directory")
         with ExitStack() as opened:
             opened.callback(lock.close)
             formatted = open_log_dirs(

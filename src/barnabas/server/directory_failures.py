@@ -81,7 +81,11 @@ class DirectoryFailures:
         try:
             self._controller().directories_offline(offline)
         except ApiError as error:
-            _log.error("cannot record the offline log directories in the metadata: %s", error)
+            _log.error(
+                "cannot record the offline log directories in the metadata: %s; "
+                "check the metadata directory and the controller",
+                error,
+            )
 
 
 def usable_directories(disk: Disk, directories: Sequence[LogDirectory], metadata_dir: str) -> list[str]:

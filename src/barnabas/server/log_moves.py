@@ -147,7 +147,11 @@ class LogMoves:
         try:
             self._controller.assign_directories(assignments)
         except ApiError as error:
-            _log.error("cannot record log directory assignments: %s", error)
+            _log.error(
+                "cannot record log directory assignments: %s; "
+                "check the metadata directory and the controller",
+                error,
+            )
 
     def settings_changed(self, settings: Settings) -> None:
         """Apply the throttle rate for moves."""

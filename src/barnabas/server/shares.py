@@ -123,7 +123,9 @@ def _prune(replicas: ReplicaManager, number: int, offset: int) -> None:
             raise ApiError(ErrorCode.POLICY_VIOLATION, "cleanup.policy lacks delete")
         partition.log.advance_log_start_after_sync(min(offset, partition.high_watermark))
     except ApiError as error:
-        _log.warning("%s-%d cannot be pruned: %s", SHARE_STATE_TOPIC, number, error)
+        _log.warning(
+            "%s-%d cannot be pruned: %s; it grows until that is fixed", SHARE_STATE_TOPIC, number, error
+        )
 
 
 def _config_of(services: Services, group_id: str) -> ShareGroupConfig:

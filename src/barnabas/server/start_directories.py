@@ -82,7 +82,10 @@ class StartDirectories:
             MetadataError, LogManagerError, UnsupportedLogError: this broker cannot serve them.
         """
         if image.security.acls and not self._settings.text("authorizer.class.name"):
-            _log.warning("the stored ACLs are not enforced, because authorizer.class.name is not set")
+            _log.warning(
+                "the stored ACLs are not enforced, because authorizer.class.name is not set; "
+                "set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce them"
+            )
         if not self._settings.boolean("remote.log.storage.system.enable"):
             check_not_tiered(image)
         roots = [directory.path for directory in self._logs.directories if directory.online]

@@ -93,7 +93,8 @@ class Tiering:
             self._topics.recorded - self._topics.deleted - set(services.image.topics_by_id)
         ):
             _log.warning(
-                "keeping the objects under %s: their topic is unknown, but its deletion was not seen",
+                "keeping the objects under %s: their topic is unknown, but its deletion was not seen; "
+                "delete them yourself if the topic is gone for good",
                 topic_prefix(services.cluster_id, topic_id),
             )
         self._interval_ms = settings.integer("remote.log.manager.task.interval.ms")
@@ -278,7 +279,10 @@ class Tiering:
         counters.download_errors += 1
         if now_ms >= self._log_errors_from_ms:
             self._log_errors_from_ms = now_ms + _ERROR_LOG_INTERVAL_MS
-            _log.error("a read from tiered storage failed: %s", entry.error)
+            _log.error(
+                "a read from tiered storage failed: %s; check the store at remote.log.storage.url",
+                entry.error,
+            )
 
     def statistics(self) -> dict[str, Any]:
         """Return counters, cache statistics and a row per tiered partition."""

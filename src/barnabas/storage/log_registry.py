@@ -148,7 +148,11 @@ class LogRegistry:
         for directory in self.directories:
             require_free_name(key, directory, self.logs)
         if not is_new and key in self.stale.listed:
-            log.warning("%s is in a checkpoint, but its directory is missing; creating it empty", key)
+            log.warning(
+                "%s is in a checkpoint, but its directory is missing; creating it empty, so its "
+                "records must come from another replica or a backup",
+                key,
+            )
         for directory in self.placement.candidates(key):
             path = f"{directory.path}/{key}"
             directory.require_room()  # the full ones come last

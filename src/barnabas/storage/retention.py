@@ -256,7 +256,7 @@ class Retention:
                 log.error("%s", known.directory.failed(error, f"reading the age of a segment of {key}"))
                 return
             except ApiError as error:
-                log.error("retention of %s: %s", key, error)
+                log.error("retention of %s: %s; the next retention check tries again", key, error)
                 return
             if not dropped:
                 return

@@ -104,7 +104,11 @@ class PartitionObjects:
                 try:
                     self._store.delete(f"{self.prefix}manifests/{name}")
                 except StoreError as error:  # the commit has succeeded, and the next one tries again
-                    _log.warning("an old manifest stays in tiered storage: %s", error)
+                    _log.warning(
+                        "an old manifest stays in tiered storage: %s; the next commit under %s tries again",
+                        error,
+                        self.prefix,
+                    )
                     return
 
     def sweep(self, manifest: Manifest) -> int:

@@ -58,7 +58,11 @@ class TieredTopics:
         try:
             write_lines(self._disk, self._deletions_path, sorted(map(uuid_text, topic_ids)))
         except OSError as error:
-            _log.error("objects of deleted topics may stay in the store after a restart: %s", error)
+            _log.error(
+                "objects of deleted topics may stay in the store after a restart: %s; check %s",
+                error,
+                self._deletions_path,
+            )
 
     def update(self, added: set[bytes], deleted: set[bytes]) -> Steps[None]:
         """Record `added` topics on disk, and delete one `deleted` topic's remote objects. Not concurrent."""

@@ -272,7 +272,7 @@ class ClassicGroups:
         def appended(error: ApiError | None) -> None:
             if error is None or self._groups.get(group_id) is not group:
                 return
-            _log.warning("group %r could not be written: %s", group_id, error)
+            _log.warning("group %r could not be written: %s; check __consumer_offsets", group_id, error)
             self._roll_back_creation(group, attempt, error)
             if replaced is not None:
                 self._groups[group_id] = replaced

@@ -243,4 +243,9 @@ class LogLoader:
             self.record_count += 1
 
     def _log_corruption(self, offset: int, error: DecodeError) -> None:
-        _log.error("%s: skipping corrupt data at offset %d: %s", self._log.name, offset, error)
+        _log.error(
+            "%s: skipping corrupt data at offset %d: %s; check the log with barnabas doctor",
+            self._log.name,
+            offset,
+            error,
+        )

@@ -481,7 +481,11 @@ class CoordinatorRuntime(Generic[ShardT]):
                 self._wheel.add(self._clock.monotonic_ms() + RETRY_DELAY_MS, partial(self._reload, hosted))
                 return True
             if isinstance(error, ApiError):
-                _log.error("%s cannot be loaded, its groups have no coordinator: %s", hosted, error)
+                _log.error(
+                    "%s cannot be loaded, its groups have no coordinator: %s; check it with barnabas doctor",
+                    hosted,
+                    error,
+                )
             else:
                 _log.exception("%s cannot be loaded, its groups have no coordinator", hosted)
             if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:

@@ -272,7 +272,8 @@ class TransactionShard:
         """Fence a producer whose coordinator records were lost: store an epoch above `newest_epoch`."""
         transactional_id = metadata.transactional_id
         _log.warning(
-            "the outcome of transaction %r of producer %d is unknown; its latest epoch in the logs is %d",
+            "the outcome of transaction %r of producer %d is unknown; its latest epoch in the logs is %d, "
+            "so the producer is fenced; check that transaction's records",
             transactional_id, metadata.producer_id, newest_epoch,
         )  # fmt: skip
         self.transactions[transactional_id] = replace(

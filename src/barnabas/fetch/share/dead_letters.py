@@ -144,7 +144,9 @@ class DeadLetterQueues:
             except ApiError as error:
                 share.queue_error = str(error)
             except Exception:
-                _log.exception("internal error while archiving dead letters")
+                _log.exception(
+                    "internal error while archiving dead letters of share group %r", share.group_id
+                )
                 share.queue_error = "internal error"
             turns.count -= 1
             if turns.waiting:
@@ -186,7 +188,9 @@ class DeadLetterQueues:
             if isinstance(raised, ApiError):
                 error = raised
             else:
-                _log.exception("internal error while writing to a dead letter queue")
+                _log.exception(
+                    "internal error while writing to a dead letter queue of share group %r", share.group_id
+                )
                 error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
             if is_passing(error.code) or (not config.is_strict and self._may_wait(share, topic)):
                 raise error from None

@@ -216,7 +216,9 @@ def changing(root: str, backup_to: str | None, done: Repaired) -> Iterator[Backu
     name = f"{os.path.basename(root)}.doctor-{started:%Y%m%d-%H%M%S}"
     target = free_name(os.path.join(backup_to or os.path.dirname(root), name))
     if os.path.join(os.path.realpath(target), "").startswith(os.path.join(os.path.realpath(root), "")):
-        raise CannotRepairError(f"the backup would be inside {root}, where a broker would load it")
+        raise CannotRepairError(
+            f"the backup would be inside {root}, where a broker would load it; choose another --backup-to"
+        )
     backup = Backup(root, target)
     try:
         yield backup

@@ -196,7 +196,7 @@ class DirectoryLoading:
             if key.topic != topic:
                 topic, config = key.topic, opening.config_for(key.topic)
             if key in seen:
-                raise LogManagerError(f"{key} is in {root} and in {seen[key]}")
+                raise LogManagerError(f"{key} is in {root} and in {seen[key]}; move the outdated one away")
             seen[key] = root
             self._prepare_log(key, f"{root}/{name}", names, config)
         requests = [request for _, each in self._openings for request in each.to_scan]

@@ -387,7 +387,7 @@ class LogCleaner:
         try:
             replacement = run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # an internal error: removing segments always aborts the run
-            log.error("internal error: cannot swap in the compacted segments: %s", error)
+            log.error("internal error: cannot swap in the compacted segments: %s: %s", run.log.name, error)
             run.log.cleaning = None
             yield from self._off_loop(run.remove_files)
             return False

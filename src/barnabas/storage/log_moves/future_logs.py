@@ -269,7 +269,9 @@ class FutureLogs:
             _rename(origin, old_path, gone)
         except ApiError as error:
             # The partition is now offline. The copy is complete and assigned, so the next startup uses it.
-            _log.error("%s could not leave %s: %s", move.key, origin.path, error)
+            _log.error(
+                "%s could not leave %s: %s; the next startup completes the move", move.key, origin.path, error
+            )
             self.resume_cleaning(move.key, None)
             return
         try:
@@ -303,7 +305,7 @@ class FutureLogs:
             self._assign(log, log.directory)
         except ApiError as error:
             _log.error("%s cannot stay in %s: %s", move.key, log.directory.path, error)
-        _log.warning("the move of %s failed: %s", move.key, why)
+        _log.warning("the move of %s failed: %s; check both log directories", move.key, why)
         self.resume_cleaning(move.key, None)
 
     # Startup -------------------------------------------------------------------------------------

@@ -35,7 +35,10 @@ class ProducerLimit:
         if now_ms >= self._count_from_ms:
             self._estimate, self._count_from_ms = self._count(), now_ms + _COUNT_INTERVAL_MS
             if self._estimate >= self._count_max:
-                _log.warning("Refusing new producer ids: producer.id.max.count is reached")
+                _log.warning(
+                    "Refusing new producer ids: producer.id.max.count is reached; raise it, or lower "
+                    "producer.id.expiration.ms, or reuse producers"
+                )
         if self._estimate >= self._count_max:
             raise ApiError(
                 ErrorCode.POLICY_VIOLATION,
