@@ -237,3 +237,23 @@ def test_restored_segments_are_served_although_the_remote_tier_has_expired_their
         assert list(wire.scan("t")) == [batch[16:] for batch in OLD]
         (broker.data_dir / HOLD_FILE).unlink()
         wait_until(lambda: wire.fetch("t", 0).error_code, "the end of the hold")
+
+
+@pytest.mark.extended
+def test_a_backup_from_while_tiering_was_off_deletes_no_remote_segment(tmp_path):
+    def set_tiering(wire, value):
+        request = requests.set_config(TOPIC_RESOURCE, "t", "remote.storage.enable", value)
+        assert not wire.ask(request, 1).responses[0].error_code
+
+    with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
+        wire.make_topic("t", **TIERED | {"remote_log_delete_on_disable": "true"})
+        set_tiering(wire, "false")
+        take([broker.data_dir], tmp_path / "backup")
+        set_tiering(wire, "true")
+        assert {wire.produce("t", batch).error_code for batch in OLD} == {0}
+        wait_until(lambda: wire.lookup("t", EARLIEST_LOCAL).offset >= 9, "uploads")
+    remote = files(tmp_path, "store/**/*.log")
+    assert run("restore", tmp_path / "backup", broker.data_dir, "-q")[0] == 0
+    with tiered_broker(tmp_path) as broker:
+        wait_until(lambda: "t (remote.log.delete.on.disable)" in problems(broker), "a round")
+    assert files(tmp_path, "store/**/*.log") == remote

@@ -97,6 +97,14 @@ def test_the_second_copy_of_the_mark_counts_if_the_first_is_corrupt(backup, data
 
 
 @pytest.mark.extended
+def test_a_restore_warns_if_it_cannot_use_the_list(backup, data):
+    for name in MARK_FILES:
+        (backup / name).write_bytes(b"")
+    code, output = run("restore", backup, data, "-q")
+    assert (code, "lists of partitions and files are unknown" in output) == (0, True)
+
+
+@pytest.mark.extended
 def test_a_backup_whose_index_differs_is_restored_with_a_warning(backup, data):
     segment(backup, 60).with_suffix(".timeindex").unlink()
     code, output = run("restore", backup, data, "-q")

@@ -2,11 +2,13 @@
 
 import random
 import shutil
+from itertools import count
 
 import pytest
 
 from barnabas.storage.log_notes import MISSING_START_FILE, read_missing_start, write_missing_start
 from barnabas.system.disk import OsDisk
+from harness.waiting import poll
 from tests.cluster import requests
 from tests.damage.files_on_disk import (
     PROMPT,
@@ -16,6 +18,7 @@ from tests.damage.files_on_disk import (
     doctor,
     findings,
     move_segments,
+    read,
     segment,
     served,
     serving,
@@ -150,3 +153,64 @@ def test_a_corrupt_record_of_the_missing_offsets_counts_as_none(tmp_path):
     for wrong in (*flipped, *cut, bytes(len(content)), *map(source.randbytes, range(100))):
         path.write_bytes(wrong)
         assert not read_missing_start(disk, str(tmp_path)), wrong
+
+
+NO_CLEANER = "log.cleaner.enable=false"
+
+
+@pytest.fixture
+def compacted(tmp_path):
+    """A log whose first two segments have each lost their last record to compaction, and are then away."""
+    data = tmp_path / "compacted"
+    with serving(data, NO_CLEANER) as (_, wire):
+        create(wire, cleanup_policy="compact", min_cleanable_dirty_ratio="0")
+        for offset in ALL:
+            append(wire, [offset], key=b"any" if offset in (29, 59, 89) else None)
+    with serving(data, *PROMPT) as (broker, wire):
+        poll(lambda: read(broker, wire), lambda offsets: len(offsets) == 198, "compaction")
+    assert served(data, NO_CLEANER) == [offset for offset in ALL if offset not in (29, 59)]
+    shutil.copytree(data / "orders-0", tmp_path / "copy" / "orders-0")
+    move_segments(data / "orders-0", tmp_path / "away", 0, 30)
+    assert served(data, NO_CLEANER) == ALL[60:]
+    return data
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("how", "start", "kept"), [("both", 0, []), ("copy", 0, []), ("oldest", 60, [0]), ("empty", 60, [0])]
+)
+def test_compacted_segments_are_served_again_only_as_they_were_noted(compacted, tmp_path, how, start, kept):
+    if how == "copy":
+        assert (
+            doctor(compacted, "--repair", "lossless", "--copy-from", tmp_path / "copy" / "orders-0")[0] == 0
+        )
+    else:
+        move_segments(tmp_path / "away", compacted / "orders-0", *((0, 30) if how == "both" else (0,)))
+    if how == "empty":
+        segment(compacted, 30).touch()
+    assert served(compacted, NO_CLEANER) == [offset for offset in ALL[start:] if offset not in (29, 59)]
+    assert quarantined(compacted) == kept
+
+
+@pytest.mark.extended
+def test_records_whose_marker_was_compacted_while_they_were_away_are_quarantined(tmp_path, caplog):
+    data = tmp_path / "data"
+    with serving(data, NO_CLEANER) as (_, wire):
+        topic_id = create(
+            wire, cleanup_policy="compact", min_cleanable_dirty_ratio="0", delete_retention_ms="0"
+        )
+        append(wire, range(20))
+        transaction(wire, topic_id, range(20, 30), commit=False)
+        append(wire, range(31, 70))
+        transaction(wire, topic_id, range(70, 72), commit=True)
+        append(wire, range(73, 100))
+    move_segments(data / "orders-0", tmp_path / "away", 0)
+    with serving(data, *PROMPT) as (_, wire):
+        offsets = count(100)  # a marker goes in the second compaction, which needs more records
+        poll(
+            lambda: append(wire, [next(offsets)]),
+            lambda _: "0 to 29 can no longer be served" in caplog.text,
+            "compaction",
+        )
+    move_segments(tmp_path / "away", data / "orders-0", 0)
+    assert (served(data, NO_CLEANER)[0], quarantined(data)) == (31, [0])

@@ -8,6 +8,7 @@ from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.storage.log_notes import MISSING_START_FILE, SYNCED_FILE
 from harness.waiting import wait_until
 from tests.backup.support import take
+from tests.cluster import requests
 from tests.damage import replicas
 from tests.damage.files_on_disk import (
     BATCH_BYTES,
@@ -297,3 +298,39 @@ def test_a_segment_that_returns_from_the_quarantine_is_no_longer_linked_to_the_b
     assert doctor(data, "--repair", "truncate")[0] == 0
     doctor(data, "--repair", "drop-batches", "--copy-from", data / "orders-0")
     assert segment(data, 180).stat().st_nlink == 1
+
+
+@pytest.mark.extended
+def test_a_segment_that_is_put_into_a_merged_range_makes_no_repair_drop_intact_batches(tmp_path):
+    data = tmp_path / "data"
+    with serving(data, "log.cleaner.enable=false") as (_, wire):
+        create(wire, cleanup_policy="compact", min_cleanable_dirty_ratio="0")
+        append(wire, ALL)
+        wire.ask(requests.set_config(2, TOPIC, "internal.segment.bytes", "1000000"), 1)
+    old = segment(data, 30).read_bytes()
+    with serving(data, *PROMPT):
+        wait_until(lambda: segment(data, 0).exists() and not segment(data, 150).exists(), "compaction")
+    assert served(data) == ALL
+    segment(data, 30).write_bytes(old)
+    for mode in ("drop-batches", "truncate"):
+        code, output = doctor(data, "--repair", mode)
+        assert (code, "move these away" in output) == (1, True)
+    for path in (data / "orders-0").glob(f"{30:020d}.*"):
+        path.unlink()
+    assert served(data) == ALL
+
+
+@pytest.mark.extended
+def test_a_partition_whose_visible_files_were_replaced_by_an_older_copy_is_accepted(tmp_path):
+    data = tmp_path / "data"
+    with serving(data) as (_, wire):
+        create(wire)
+        append(wire, ALL[:100])
+    copy = shutil.copytree(data / "orders-0", tmp_path / "copy", ignore=shutil.ignore_patterns(".*"))
+    with serving(data) as (_, wire):
+        append(wire, ALL[100:])
+    for path in (data / "orders-0").glob("[!.]*"):
+        path.unlink()
+    shutil.copytree(copy, data / "orders-0", dirs_exist_ok=True)
+    assert [doctor(data, "--repair", "lossless")[0] for _ in range(2)] == [1, 0]
+    assert served(data) == ALL[:100]

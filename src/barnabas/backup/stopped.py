@@ -79,7 +79,7 @@ def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Dir
     """Raise BackupError if a backup has lost records, which the copy's new mark would hide.
 
     Returns:
-        A warning for each other file that differs from the backup's list.
+        A warning for each other file that differs from the backup's list, or for a list that is not used.
     """
     warnings = []
     for directory in directories:
@@ -89,7 +89,7 @@ def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Dir
                 raise BackupError(
                     f"{finding.file} {finding.cause}; use another copy, or see `barnabas doctor`"
                 )
-            if finding.severity is Severity.DERIVED:
+            if finding.severity is not Severity.DAMAGE:
                 warnings.append(f"{finding.file} {finding.cause}")
     return warnings
 

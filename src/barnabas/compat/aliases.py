@@ -733,7 +733,9 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "redrive.origins": {"Origins": {".compat.redrive": "is_superseded mismatch scan"}},
     "client.cluster": {"Retry": {"": "patience=backoff"}},
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},
-    "offline.doctor.producers": {"ProducerTracker": {"": "lost_some=mark_uncertain"}},
+    "offline.doctor.producers": {
+        "ProducerTracker": {"": "lost_some=mark_uncertain", ".compat.repair": "abort"}
+    },
     "offline.doctor.repair": {"Repaired": {"": "did=record"}},
     "fetch.session": {
         "CachedPartition": {

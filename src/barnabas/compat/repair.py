@@ -255,3 +255,12 @@ def batches_from(found: Any, copy: str) -> dict[str, Any]:
         for target, report in found.partitions
         if target.name == name
     }
+
+
+class ProducerTracker:
+    def abort(self: Any, entry: Any, leader_epoch: int) -> bytes | None:
+        state = self._states.producers.get(entry.producer_id)
+        if state is None or state.txn_first_offset is None or state.txn_first_offset < entry.first_offset:
+            return None
+        marker: bytes = self.abort_marker(entry, leader_epoch)
+        return marker

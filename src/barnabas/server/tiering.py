@@ -237,9 +237,13 @@ class Tiering:
             )
             self._tasks[partition] = task, _Schedule()
         (task, schedule), log = self._tasks[partition], partition.log
+        hold = self._context.clock.hold
+        deletes = log.config.remote_log_delete_on_disable and not log.config.remote_storage_enable
+        if hold is not None:
+            hold.note(log.topic, log.partition, "remote.log.delete.on.disable", is_at_risk=deletes)
         if log.config.remote_storage_enable:
             log.remote = log.remote or RemoteLog(task)
-        elif not log.config.remote_log_delete_on_disable:
+        elif not deletes or hold is not None:
             return  # a config that is merely missing deletes nothing
         elif log.remote is not None:
             log.remote = None

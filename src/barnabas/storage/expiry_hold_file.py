@@ -1,7 +1,7 @@
 """The file that suspends expiry for a day, after records or configs were put back.
 
 Commands and operators create it empty, in any of a broker's directories. The broker then writes into it when
-the day began, so the day does not pass while the broker is stopped. Touching the file begins another day.
+the day began, so the day does not begin before the next startup. Touching the file begins another day.
 Apache Kafka and earlier releases ignore it.
 """
 

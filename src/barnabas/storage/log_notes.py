@@ -214,6 +214,18 @@ def read_missing_start(disk: Disk, directory: str) -> range:
     return range(*_RANGE.unpack(offsets)) if checksum == crc32c(offsets, 0).to_bytes(4) else range(0)
 
 
+def write_missing_segments(disk: Disk, directory: str, notes: Iterable[SegmentNote]) -> None:
+    """Store, after the range in MISSING_START_FILE, the notes on its segments. Raises OSError."""
+    with closing(disk.open(f"{directory}/{MISSING_START_FILE}")) as file:
+        file.write_at(_RANGE.size + 4, [encode_segments(notes)])
+        file.sync()
+
+
+def read_missing_segments(disk: Disk, directory: str) -> list[SegmentNote]:
+    """Return the notes in MISSING_START_FILE. A corrupt one matches no segment. Raises OSError."""
+    return decode_segments(_read(disk, f"{directory}/{MISSING_START_FILE}")[_RANGE.size + 4 :])
+
+
 def _read(disk: Disk, path: str) -> bytes:
     try:
         return bytes(read_entries(disk, path))

@@ -29,7 +29,7 @@ def compare_mark(
     if mark is None:
         return
     if not mark.time_s:
-        cause = "is corrupt, so the backup's time and its list of partitions are unknown"
+        cause = "is corrupt, so the backup's time and its lists of partitions and files are unknown"
         yield Finding(severity=Severity.NOTE, kind="backup-mark", file=mark_paths(disk, root)[0], cause=cause)
     for name in mark.logs:
         key = parse_name(name)
@@ -43,7 +43,11 @@ def compare_mark(
             continue  # a broker that does not know the mark has deleted it
         cause = "is missing, although the backup had it"
         yield Finding(severity=Severity.DAMAGE, kind=kind, file=f"{root}/{name}", cause=cause)
-    yield from compare_files(disk, root, listed_files(disk, root, metadata_root or root))
+    listed = listed_files(disk, root, metadata_root or root)
+    if mark.files and not listed:
+        cause = "is older than the end of the metadata log, so no file is compared with its list"
+        yield Finding(severity=Severity.NOTE, kind="backup-mark", file=mark_paths(disk, root)[0], cause=cause)
+    yield from compare_files(disk, root, listed)
 
 
 def listed_files(disk: Disk, root: str, metadata_root: str) -> dict[str, ListedFile]:

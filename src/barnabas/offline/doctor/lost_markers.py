@@ -31,14 +31,14 @@ class _Doubt:
     """A transaction that was open when offsets were lost, and that no index shows as aborted among them.
 
     Attributes:
-        commit_at: builds its commit marker for an offset.
+        commit_at: builds its commit marker for an offset; None if a lost abort marker may cover its records.
         until: the offset of its producer's next marker, or of the next loss; None if neither follows.
         is_committed_later: that marker commits, so the records are visible in any case.
     """
 
     producer_id: int
     records: int
-    commit_at: Callable[[int], bytes]
+    commit_at: Callable[[int], bytes] | None
     until: int | None = None
     is_committed_later: bool = False
 
@@ -60,6 +60,7 @@ class LostMarkers:
         self._producers = producers
         self._is_clean = is_clean
         self._open_records: dict[int, int] = {}  # by producer id
+        self._unproved: set[int] = set()  # producers whose open records span a loss with unknown aborts
         self._pending: dict[int, _Doubt] = {}
         self._doubts: dict[int, list[_Doubt]] = {}  # by the first lost offset
 
@@ -77,9 +78,13 @@ class LostMarkers:
             return
         with suppress(ApiError):  # another type of control record
             if marker := parse_marker(batch.content):
-                self._open_records.pop(producer_id, None)
-                if doubt := self._pending.pop(producer_id, None):
-                    doubt.until, doubt.is_committed_later = header.base_offset, marker.commit
+                self._ended(producer_id, header.base_offset, is_commit=marker.commit)
+
+    def _ended(self, producer_id: int, offset: int, *, is_commit: bool) -> None:
+        self._open_records.pop(producer_id, None)
+        self._unproved.discard(producer_id)
+        if doubt := self._pending.pop(producer_id, None):
+            doubt.until, doubt.is_committed_later = offset, is_commit
 
     def open_records(self) -> int:
         """Return the number of records whose transaction has not ended so far."""
@@ -91,19 +96,19 @@ class LostMarkers:
             return ()
         markers = []
         for offset in sorted(at for at in self._aborts if loss.first_offset <= at <= loss.last_offset):
-            if marker := self._producers.abort(self._aborts[offset], leader_epoch):
-                markers.append(marker)
-                self._open_records.pop(self._aborts[offset].producer_id, None)
+            # An earlier transaction has records before the loss, or in a range that a copy may fill.
+            if (entry := self._aborts[offset]).first_offset < loss.first_offset:
+                markers.append(self._producers.abort_marker(entry, leader_epoch))
+                self._ended(entry.producer_id, offset, is_commit=False)
         for doubt in self._pending.values():
             doubt.until = loss.first_offset
-        self._pending = {
-            producer_id: _Doubt(
-                producer_id=producer_id,
-                records=records,
-                commit_at=self._producers.committer(producer_id, leader_epoch),
-            )
-            for producer_id, records in self._open_records.items()
-        }
+        if self._open_records and not self._knows_all_aborts(loss):
+            self._unproved.update(self._open_records)
+        self._pending = {}
+        for producer_id, records in self._open_records.items():
+            is_proved = producer_id not in self._unproved
+            commit_at = self._producers.committer(producer_id, leader_epoch) if is_proved else None
+            self._pending[producer_id] = _Doubt(producer_id=producer_id, records=records, commit_at=commit_at)
         self._doubts[loss.first_offset] = list(self._pending.values())
         return tuple(markers)
 
@@ -117,7 +122,7 @@ class LostMarkers:
         hidden = 0
         for doubt in self._doubts[loss.first_offset]:
             has_ended = self._has_ended_in(loss, doubt)
-            if has_ended and self._knows_all_aborts(loss) and (offset := next(free, None)) is not None:
+            if has_ended and doubt.commit_at and (offset := next(free, None)) is not None:
                 markers[offset] = doubt.commit_at(offset)
             elif has_ended is not False and not doubt.is_committed_later:
                 hidden += doubt.records
@@ -157,9 +162,9 @@ class LostMarkers:
             return False
         if entries and entries[-1].last_offset > loss.last_offset:
             return True  # entries are only appended
-        return self._is_clean and self._aborts_crc(active) == (
-            notes[active].aborts_crc if active in notes else 0
-        )
+        note = notes.get(active)  # a shutdown notes the last segment, so a later note shows a lost one
+        is_last = note is not None and note.next_base < 0 and active == max(notes)
+        return self._is_clean and is_last and self._aborts_crc(active) == notes[active].aborts_crc
 
     def _aborts_crc(self, base_offset: int) -> int:
         path = file_stem(self._path, base_offset) + TRANSACTION_INDEX_SUFFIX

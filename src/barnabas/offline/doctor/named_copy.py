@@ -35,7 +35,7 @@ from barnabas.system.disk import Disk
 
 _OTHER_HISTORY = "its batches do not fit this log's offsets and leader epochs, so they may be other records"
 _COMPACTED = (
-    "the topic is compacted, and the copy's batches do not have the size of the lost ones, "
+    "the topic is compacted, and nothing shows that the copy's batches have the size of the lost ones, "
     "so deleted keys or aborted records could return"
 )
 _TOO_LARGE = f"a segment holds only {SEGMENT_BYTES_MAX} bytes; copy the segments' files by hand instead"
@@ -108,7 +108,7 @@ class NamedCopy:
     def _way_out(self, mode: str) -> str:
         if not self._is_remote:
             return (
-                "To give them up, repeat this command without --copy-from; "
+                "To give up the copy's records, repeat this command without --copy-from; "
                 "for a standalone broker, --restore puts the whole copy in the partition's place"
             )
         text = "To give them up, repeat this command without --remote-url"
@@ -152,7 +152,9 @@ class NamedCopy:
     def _lost_sizes(self, loss: Finding) -> set[int]:
         """Return how many bytes the range had, by its corrupt bytes and by the notes on closed segments."""
         corrupt = (loss.end or 0) - (loss.position or 0)
-        notes = {one.base_offset: one for one in log_notes.read_segments(self._disk, self._target.path)}
+        disk, path = self._disk, self._target.path
+        stored = (*log_notes.read_missing_segments(disk, path), *log_notes.read_segments(disk, path))
+        notes = {one.base_offset: one for one in stored}
         is_segment = loss.file.endswith(LOG_SUFFIX)
         base = base_offset_of(loss.file) if is_segment else loss.loss.first_offset
         noted = corrupt - (self._disk.size(loss.file) if is_segment else 0)

@@ -26,6 +26,7 @@ from barnabas.offline.doctor.findings import (
 from barnabas.offline.doctor.indexes import abort_findings, index_findings
 from barnabas.offline.doctor.lost_markers import LostMarkers
 from barnabas.offline.doctor.metadata_files import check_metadata_files
+from barnabas.offline.doctor.overlaps import without_repair_if_overlapped
 from barnabas.offline.doctor.producers import ProducerTracker
 from barnabas.offline.doctor.rewriting import REBUILD_MARKER
 from barnabas.offline.dump.decoded_records import decoder_for
@@ -468,7 +469,8 @@ class _Examination:
         return self._evidence.synced_to
 
     def _collect_findings(self, scan: SegmentScan) -> None:
-        for found in scan.findings:
+        for scanned in scan.findings:
+            found = without_repair_if_overlapped(self._disk, self._target.path, scanned)
             is_allowed = found.kind == "offset-gap" and self._evidence.may_have_gap(found.file)
             self._add_flaw(
                 replace(found, severity=Severity.NOTE) if is_allowed else self._with_lost_end(found)

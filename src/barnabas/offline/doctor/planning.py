@@ -152,7 +152,8 @@ def is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionRepor
     # A shutdown leaves a producer snapshot at the log's end, and a running broker's backup notes that end.
     newest = max(snapshots.offsets_in(disk.list_dir(target.path)), default=0)
     noted = log_notes.read_synced(disk, target.path, log_notes.NO_RUN)
-    return max(newest, noted.end if noted else 0) == report.log_end_offset
+    end = report.log_end_offset  # `cp copy/*` leaves the note of the log that it replaces
+    return newest == end or (newest < end and noted is not None and noted.end == end)
 
 
 def _indexes_before(disk: Disk, path: str, base_offset: int) -> list[str]:

@@ -59,14 +59,13 @@ class ProducerTracker:
                 self._states.complete(ended)
                 self._states.high_watermark_advanced(_EVERYTHING)
 
-    def abort(self, entry: AbortedTransaction, leader_epoch: int) -> bytes | None:
-        """Return a new marker for an aborted transaction; None unless it is the one that is open here."""
+    def abort_marker(self, entry: AbortedTransaction, leader_epoch: int) -> bytes:
+        """Return a new marker for an aborted transaction. Its epochs are 0 if no batch has shown them."""
         state = self._states.producers.get(entry.producer_id)
-        if state is None or state.txn_first_offset is None or state.txn_first_offset < entry.first_offset:
-            return None
         return build_end_txn_batch(
-            control_type=ControlType.ABORT, coordinator_epoch=max(state.coordinator_epoch, 0),
-            producer_id=entry.producer_id, producer_epoch=state.epoch, timestamp=state.last_timestamp,
+            control_type=ControlType.ABORT, coordinator_epoch=max(state.coordinator_epoch, 0) if state else 0,
+            producer_id=entry.producer_id, producer_epoch=state.epoch if state else 0,
+            timestamp=state.last_timestamp if state else -1,
             base_offset=entry.last_offset, partition_leader_epoch=leader_epoch,
         )  # fmt: skip
 

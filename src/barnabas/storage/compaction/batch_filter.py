@@ -86,7 +86,9 @@ class BatchFilter:
     # Delete horizons ---------------------------------------------------------------------------
 
     def _has_passed(self, horizon_ms: int | None) -> bool:
-        return self._is_on_all_replicas and horizon_ms is not None and horizon_ms <= self._now_ms
+        has_passed = self._is_on_all_replicas and horizon_ms is not None and horizon_ms <= self._now_ms
+        self._statistics.horizons_passed += has_passed
+        return has_passed
 
     def _sets_horizon(self, horizon_ms: int | None) -> bool:
         """Whether a batch that keeps a tombstone or marker gets its horizon now. Counts the held ones."""

@@ -131,6 +131,7 @@ class CleaningStatistics:
         batches_rewritten: lost records or got a delete horizon.
         batches_emptied: kept without records.
         batches_held: have a tombstone or marker that waits for another replica.
+        horizons_passed: batches whose tombstones or marker may have been removed.
         segments_unchanged: needed no replacement.
         map_elapsed_ms, elapsed_ms: for the map, and in total.
         throttled_ms: the part of `elapsed_ms` spent sleeping.
@@ -150,6 +151,7 @@ class CleaningStatistics:
     batches_emptied: int = 0
     batches_dropped: int = 0
     batches_held: int = 0
+    horizons_passed: int = 0
     segments_unchanged: int = 0
     map_elapsed_ms: int = 0
     elapsed_ms: int = 0

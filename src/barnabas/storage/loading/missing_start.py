@@ -5,7 +5,7 @@ standalone log then begins after them. A replica keeps its log start offset, bec
 that, and an empty segment stands in for them. Startup and `doctor` both read the range here.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from itertools import pairwise
 from typing import NamedTuple
@@ -13,6 +13,7 @@ from typing import NamedTuple
 from barnabas.storage import log_notes
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import HOLE
+from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk
@@ -69,7 +70,8 @@ def sort_early_segments(
     if not early:
         return EarlySegments(start)
     if stored.start < start <= stored.stop and start in bases:
-        while early and start > stored.start and _is_whole(disk, path, *early[-1], evidence):
+        noted = {note.base_offset: note for note in log_notes.read_missing_segments(disk, path)}
+        while early and start > stored.start and _is_whole(disk, path, *early[-1], noted):
             start = early.pop()[0]
         return EarlySegments(max(start, stored.start), [base for base, _ in early])
     # Each startup notes the segments that it finds, and a shutdown finishes all deletions that it has noted.
@@ -79,13 +81,19 @@ def sort_early_segments(
     return EarlySegments(start, [base for base, end in early if end <= was_absent_to])
 
 
-def _is_whole(disk: Disk, path: str, base: int, end: int, evidence: Evidence) -> bool:
-    """Whether a segment is sound, and reaches the next one. A copy may have stopped half way."""
+def _is_whole(disk: Disk, path: str, base: int, end: int, noted: Mapping[int, SegmentNote]) -> bool:
+    """Whether a segment is sound, and reaches the next one. A copy may have stopped half way.
+
+    A compacted segment can end early. It must then have the size of the noted segments up to the next one.
+    """
     with closing(disk.open_readonly(_segment(path, base))) as file:
         verifier = Verifier(file.read_at, file.size(), next_offset=base, limit=end)
         for _ in verifier.batches():
             pass
-    return verifier.flaw is None and (verifier.next_offset == end or evidence.compacted)
+        unexplained = file.size()
+    while base in noted and base < noted[base].next_base <= end:
+        unexplained, base = unexplained - noted[base].size, noted[base].next_base
+    return verifier.flaw is None and (verifier.next_offset == end or (base == end and not unexplained))
 
 
 def _segment(path: str, base: int) -> str:

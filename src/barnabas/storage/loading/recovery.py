@@ -573,6 +573,9 @@ class OpeningLog:
         if not missing or missing != log_notes.read_missing_start(self._disk, self.path):
             with suppress(OSError):  # startup must not need the space
                 log_notes.write_missing_start(self._disk, self.path, missing)
+                if not self.keeps_start and (gone := self._trust.stored_in(missing)):
+                    earlier = log_notes.read_missing_segments(self._disk, self.path)
+                    log_notes.write_missing_segments(self._disk, self.path, earlier + gone)
         self._missing_start = missing or range(0)
 
     def _keep_start(self, lost_from: int) -> int:

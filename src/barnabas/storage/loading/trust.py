@@ -58,6 +58,10 @@ class Trust:
         self.notes: list[SegmentNote] = []
         self.last: SegmentEnd | None = None
 
+    def stored_in(self, offsets: range) -> list[SegmentNote]:
+        """Return the newest note, from before this startup, of each segment that began in a range."""
+        return list({one.base_offset: one for one in self._stored if one.base_offset in offsets}.values())
+
     def count(
         self, segments: Sequence[LogSegment], limit: int, epochs: LeaderEpochs, evidence: Evidence
     ) -> int:

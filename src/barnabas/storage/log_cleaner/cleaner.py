@@ -384,6 +384,14 @@ class LogCleaner:
 
     def _swap(self, run: CleaningRun, result: CleaningResult) -> Steps[bool]:
         """Swap the compacted segments into the log, one for each sync; return whether all are in."""
+        missing = run.log.missing_start
+        if result.statistics.horizons_passed and missing and missing.stop <= run.log.log_start_offset:
+            run.log.give_up_missing(missing.stop)
+            log.warning(
+                "%s: compaction removes tombstones or transaction markers, so the missing offsets %d to %d "
+                "can no longer be served; segments that are put back go to the quarantine",
+                run.log.name, missing.start, missing.stop - 1,
+            )  # fmt: skip
         try:
             replacement = run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # an internal error: removing segments always aborts the run
