@@ -63,6 +63,7 @@ def test_a_join_gets_one_response_when_a_commit_times_out(stage):
         protocol_type="p", protocols=[m.JoinGroupRequestJoinGroupRequestProtocol(name="x")],
     )  # fmt: skip
     assert stage.ask(2, join).error_code == E.NONE
+    stage.run_for(200)  # otherwise the timeout can also roll back the group's creation
     with stage.holding(1, 2):
         stage.ask(2, requests.commit(stage.topic_id, "other"))
         join.group_instance_id = "two"

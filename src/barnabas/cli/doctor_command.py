@@ -77,7 +77,11 @@ _SHOWN_FINDINGS_MAX = 200
     show_default="one per CPU, up to 4",
     help="Partitions to read in parallel.",
 )
-@click.option("--remote-url", metavar="URL", help="Also download and check the tiered storage at this URL.")
+@click.option(
+    "--remote-url",
+    metavar="URL",
+    help="Also check the tiered storage at this URL; a repair takes lost batches from it.",
+)
 @click.option("--remote-endpoint", metavar="URL", help="As remote.log.storage.endpoint.")
 @click.option("--remote-region", metavar="NAME", help="As remote.log.storage.region.")
 @click.option("--quiet", "-q", is_flag=True, help="No progress.")

@@ -176,7 +176,8 @@ class PartitionTask:
     def _not_found(self, offset: int, why: str) -> CorruptObjectError:
         return CorruptObjectError(
             f"offsets {offset} to {self.log.local_log_start_offset - 1} are not local "
-            f"and {self.objects.prefix} {why}; check remote.log.storage.url"
+            f"and {self.objects.prefix} {why}; check remote.log.storage.url, "
+            "and then the store with barnabas doctor --remote-url"
         )
 
     def _has_other_records(self, history: History) -> Steps[bool]:

@@ -5,6 +5,7 @@ The earlier segment then seems to end with junk, although it alone has the recor
 
 from contextlib import closing
 from dataclasses import replace
+from typing import Final
 
 from barnabas.offline.doctor.findings import Finding, Fix, Loss
 from barnabas.storage.repair.quarantined import batches_only_in
@@ -12,10 +13,16 @@ from barnabas.storage.repair.replacement import base_offset_of, segments_in
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk
 
+_KIND: Final = "batch-order"
+
+
+def is_overlap(finding: Finding) -> bool:
+    return finding.kind == _KIND and finding.fix is Fix.NONE
+
 
 def without_repair_if_overlapped(disk: Disk, directory: str, found: Finding) -> Finding:
     """Return a finding that no repair acts on, if its bytes are intact batches that no other segment has."""
-    if found.kind != "batch-order" or found.fix is not Fix.DROP or found.end != disk.size(found.file):
+    if found.kind != _KIND or found.fix is not Fix.DROP or found.end != disk.size(found.file):
         return found
     with closing(disk.open_readonly(found.file)) as file:
         verifier = Verifier(file.read_at, file.size(), next_offset=base_offset_of(found.file))

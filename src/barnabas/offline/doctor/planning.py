@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Patch, Severity
+from barnabas.offline.doctor.overlaps import is_overlap
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.offline.doctor.rewriting import SegmentRewrite
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
@@ -89,6 +90,8 @@ def plan_repair(
     )
     if verdict is None or is_foreign or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
+    if any(is_overlap(finding) for finding in findings):
+        return None  # the operator must first take the returned segment away
     fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
     losses = _losses_at_the_ends(target, report, batches, scope if mode == "drop-batches" else None)
     has_work = (
