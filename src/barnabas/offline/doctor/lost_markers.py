@@ -162,8 +162,8 @@ class LostMarkers:
             return False
         if entries and entries[-1].last_offset > loss.last_offset:
             return True  # entries are only appended
-        note = notes.get(active)  # a shutdown notes the last segment, so a later note shows a lost one
-        is_last = note is not None and note.next_base < 0 and active == max(notes)
+        # A shutdown notes the last segment, so a later note shows a lost one.
+        is_last = active == max(notes, default=None) and notes[active].next_base < 0
         return self._is_clean and is_last and self._aborts_crc(active) == notes[active].aborts_crc
 
     def _aborts_crc(self, base_offset: int) -> int:

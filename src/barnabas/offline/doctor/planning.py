@@ -88,10 +88,9 @@ def plan_repair(
     is_foreign = (
         any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
     )
-    if verdict is None or is_foreign or not target.path.endswith(f"/{target.name}"):
+    needs_operator = is_foreign or any(map(is_overlap, findings))
+    if verdict is None or needs_operator or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
-    if any(is_overlap(finding) for finding in findings):
-        return None  # the operator must first take the returned segment away
     fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
     losses = _losses_at_the_ends(target, report, batches, scope if mode == "drop-batches" else None)
     has_work = (
