@@ -31,6 +31,7 @@ SUBJECTS = {
     "tests/unit/testing/test_kinds.py": "tools.generate",
     "tests/unit/test_rules.py": "tools.generate",
     "tests/unit/web/test_families.py": "tools.generate",
+    "tests/golden/test_alias_clashes.py": "barnabas.compat",
     "tests/checks/test_imports.py": "barnabas.compat",
 }
 """Test file -> the otherwise forbidden package that it tests."""
