@@ -26,13 +26,15 @@ def test_a_deletion_never_reaches_the_controller_of_another_cluster_in_the_boots
     ours = Cluster(tmp_path / "ours", [BARNABAS], [KAFKA], is_dynamic=True)
     theirs = Cluster(tmp_path / "theirs", [BARNABAS], [KAFKA], is_dynamic=True, cluster_id=OTHER_CLUSTER_ID)
     broker, (controller,) = ours.brokers[1], ours.controllers
-    broker.properties[QUORUM_BOOTSTRAP] += f",{theirs.quorum_bootstrap}"
     topics = [m.DeleteTopicsRequestDeleteTopicState(name="orders")]
 
     def has_exited_or_named_the_address():
         return broker.process.poll() is not None or theirs.quorum_bootstrap.encode() in broker.current_log()
 
     with theirs, ours:
+        broker.stop()  # without a cluster id of its own, it would refuse to start with both addresses
+        broker.properties[QUORUM_BOOTSTRAP] += f",{theirs.quorum_bootstrap}"
+        broker.start()
         for cluster in (ours, theirs):
             cluster.create_topic("orders", [[1]])
         controller.kill()
