@@ -238,7 +238,8 @@ def test_removed_groups_and_topics_are_named_as_far_as_they_can_be_read(data, tm
         join = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": ["t"], "topic_partitions": []}
         wire.ask(m.ConsumerGroupHeartbeatRequest(group_id="joined", member_id="one", **join), 1)
     lines = run("restore", backup, shutil.copytree(data, tmp_path / "whole")).stdout.splitlines()
-    assert lines[3:-1] == ["  removed topic 'newest'", "  removed group 'joined'", "  removed group 'new\\n'"]
+    assert lines[3:-2] == ["  removed topic 'newest'", "  removed group 'joined'", "  removed group 'new\\n'"]
+    assert "nothing expires for a day" in lines[-1]
 
     source = random.Random(1)
     for number in range(30):
