@@ -143,7 +143,7 @@ def test_a_broker_starts_although_its_metadata_takes_longer_than_each_timeout(ne
         controller.pause()
         paused_s = time.monotonic()
         eventually(lambda: "no response in time" in broker.log_path.read_text(), "the timeout")
-        assert time.monotonic() - paused_s < 15, "a fetch has 2.5 s, and not the 30 s of other requests"
+        assert time.monotonic() - paused_s < 4, "a fetch has 2.5 s"
 
 
 def test_a_request_to_a_host_that_has_vanished_fails_long_before_its_timeout(network):
@@ -161,9 +161,9 @@ def test_a_request_to_a_host_that_has_vanished_fails_long_before_its_timeout(net
         with network.unplugged(2):
             began_s = time.monotonic()
             link.send(bytes(100))
-            reactor.call_later(30_000, lambda: lost.append("still open"))
+            reactor.call_later(15_000, lambda: lost.append("still open"))
             while not lost:
                 reactor.run_turn()
         link.close()
     assert lost == ["Connection timed out"]
-    assert time.monotonic() - began_s > 9
+    assert 9 < time.monotonic() - began_s < 12
