@@ -58,19 +58,74 @@ WITHOUT_EFFECT = """
 """
 """These cannot change the result of a Produce, Fetch or OffsetCommit in steady state."""
 
-OTHER_AREAS = (
-    "console.", "controlled.shutdown.", "controller.", "delegation.token.", "group.share.", "group.streams.",
-    "log.cleaner.", "metadata.", "remote.", "sasl.", "schema.registry.", "share.coordinator.", "socket.",
-    "ssl.",
-)  # fmt: skip
-"""The prefixes of parts that the extension never replaces."""
+OTHER_AREAS = """
+    console.allowed.hosts console.listener console.protobuf.messages console.protobuf.paths console.read.only
+    controlled.shutdown.enable controlled.shutdown.timeout.ms controller.listener.names
+    controller.quorum.bootstrap.servers controller.quorum.fetch.max.bytes
+    controller.quorum.fetch.snapshot.max.bytes controller.quorum.request.timeout.ms
+    controller.quorum.retry.backoff.ms controller.quorum.voters controller.quota.window.num
+    controller.quota.window.size.seconds controller.socket.timeout.ms
+    delegation.token.expiry.check.interval.ms delegation.token.expiry.time.ms delegation.token.max.lifetime.ms
+    delegation.token.secret.key group.share.assignment.interval.ms group.share.delivery.count.limit
+    group.share.heartbeat.interval.ms group.share.max.assignment.interval.ms
+    group.share.max.delivery.count.limit group.share.max.heartbeat.interval.ms
+    group.share.max.partition.max.record.locks group.share.max.record.lock.duration.ms
+    group.share.max.session.timeout.ms group.share.max.share.sessions group.share.max.size
+    group.share.min.assignment.interval.ms group.share.min.delivery.count.limit
+    group.share.min.heartbeat.interval.ms group.share.min.partition.max.record.locks
+    group.share.min.record.lock.duration.ms group.share.min.session.timeout.ms
+    group.share.partition.max.record.locks group.share.record.lock.duration.ms group.share.session.timeout.ms
+    group.streams.acceptable.recovery.lag group.streams.assignment.interval.ms group.streams.assignors
+    group.streams.heartbeat.interval.ms group.streams.initial.rebalance.delay.ms
+    group.streams.max.assignment.interval.ms group.streams.max.heartbeat.interval.ms
+    group.streams.max.session.timeout.ms group.streams.max.size group.streams.max.standby.replicas
+    group.streams.min.assignment.interval.ms group.streams.min.heartbeat.interval.ms
+    group.streams.min.session.timeout.ms group.streams.min.task.offset.interval.ms
+    group.streams.num.standby.replicas group.streams.rack.aware.assignment.tags
+    group.streams.session.timeout.ms group.streams.task.offset.interval.ms
+    group.streams.topology.description.plugin.class log.cleaner.backoff.ms log.cleaner.dedupe.buffer.size
+    log.cleaner.enable log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size
+    log.cleaner.io.max.bytes.per.second log.cleaner.threads metadata.log.dir
+    metadata.log.max.record.bytes.between.snapshots metadata.log.max.snapshot.interval.ms
+    metadata.log.segment.bytes metadata.log.segment.ms metadata.max.retention.bytes metadata.max.retention.ms
+    remote.fetch.max.wait.ms remote.list.offsets.request.timeout.ms remote.log.cache.bytes
+    remote.log.cache.dir remote.log.manager.copier.thread.pool.size
+    remote.log.manager.copy.max.bytes.per.second remote.log.manager.expiration.thread.pool.size
+    remote.log.manager.fetch.max.bytes.per.second remote.log.manager.task.interval.ms
+    remote.log.manager.task.retry.backoff.max.ms remote.log.manager.task.retry.backoff.ms
+    remote.log.reader.max.pending.tasks remote.log.reader.threads remote.log.storage.endpoint
+    remote.log.storage.region remote.log.storage.system.enable remote.log.storage.url
+    sasl.authentication.timeout.ms sasl.enabled.mechanisms sasl.jaas.config
+    sasl.kerberos.principal.to.local.rules sasl.kerberos.service.name sasl.mechanism.controller.protocol
+    sasl.mechanism.inter.broker.protocol sasl.oauthbearer.allow.unverified.audience
+    sasl.oauthbearer.allow.unverified.issuer sasl.oauthbearer.client.credentials.client.id
+    sasl.oauthbearer.client.credentials.client.secret sasl.oauthbearer.clock.skew.seconds
+    sasl.oauthbearer.expected.audience sasl.oauthbearer.expected.issuer
+    sasl.oauthbearer.jwks.endpoint.refresh.ms sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms
+    sasl.oauthbearer.jwks.endpoint.retry.backoff.ms sasl.oauthbearer.jwks.endpoint.url
+    sasl.oauthbearer.jwt.validator.class sasl.oauthbearer.scope sasl.oauthbearer.scope.claim.name
+    sasl.oauthbearer.sub.claim.name sasl.oauthbearer.token.endpoint.url sasl.server.callback.handler.class
+    sasl.server.max.receive.size schema.registry.allowed.hosts schema.registry.listener
+    share.coordinator.cold.partition.snapshot.interval.ms
+    share.coordinator.snapshot.update.records.per.snapshot share.coordinator.state.topic.compression.codec
+    share.coordinator.state.topic.min.isr share.coordinator.state.topic.num.partitions
+    share.coordinator.state.topic.prune.interval.ms share.coordinator.state.topic.replication.factor
+    share.coordinator.state.topic.segment.bytes share.coordinator.write.timeout.ms
+    socket.connection.setup.timeout.ms socket.dual.stack.enable socket.listen.backlog.size
+    socket.receive.buffer.bytes socket.request.max.bytes socket.send.buffer.bytes ssl.cipher.suites
+    ssl.client.auth ssl.enabled.protocols ssl.endpoint.identification.algorithm ssl.handshake.timeout.ms
+    ssl.key.password ssl.keystore.certificate.chain ssl.keystore.key ssl.keystore.location
+    ssl.keystore.password ssl.keystore.type ssl.principal.mapping.rules ssl.truststore.certificates
+    ssl.truststore.location ssl.truststore.password ssl.truststore.type
+"""
+"""These belong to parts that the extension never replaces."""
 
 
 def test_each_broker_setting_is_classified_once():
     applied = {row[0] for row in KAFKA_KEYS + OWN_KEYS if row[6] in (APPLIED, SINGLE_NODE)}
     topic_defaults = {name for synonyms in TOPIC_SYNONYMS.values() for name, _ in synonyms}
-    wanted = {name for name in applied - topic_defaults if not name.startswith(OTHER_AREAS)}
-    listed = (ON_BOTH_PATHS + DECLINED + WITHOUT_EFFECT).split()
+    wanted = applied - topic_defaults
+    listed = (ON_BOTH_PATHS + DECLINED + WITHOUT_EFFECT + OTHER_AREAS).split()
     assert wanted <= set(listed), (
         f"{sorted(wanted - set(listed))}: the C extension serves most Produce, Fetch and OffsetCommit "
         "requests without their Python handlers, and would ignore this setting. Follow 'Adding a broker "

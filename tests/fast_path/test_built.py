@@ -10,6 +10,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import build_batch
 from barnabas.replica.grants import Grants
 from barnabas.replica.produce import BuiltBatch
+from tests.fast_path.reference import without_extension
 from tests.fast_path.stage import running
 from tests.fast_path.steady import Steady
 
@@ -79,8 +80,8 @@ def test_results_state_and_files_are_the_same_on_both_paths(seed, tmp_path):
         taken.append(original(*arguments))
         return taken[-1]
 
+    reference = without_extension(play, seed, tmp_path / "python" if seed % 2 else None)
     with mock.patch.object(Grants, "append_built", counted):
         fast = play(seed, tmp_path / "fast" if seed % 2 else None)
-    with mock.patch.object(Grants, "append_built", return_value=False):
-        assert fast == play(seed, tmp_path / "python" if seed % 2 else None)
+    assert fast == reference.result()
     assert sum(taken) > 50

@@ -13,6 +13,7 @@ from harness.batches import build_batch
 from harness.cluster import eventually
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire, produce_request
+from tests.fast_path.reference import without_extension
 from tests.fast_path.stage import Client, running
 from tests.fast_path.steady import PRODUCE, Steady
 
@@ -72,29 +73,31 @@ MEANWHILE = {
 }
 
 
+def responses_and_files(event, *, is_postponed):
+    with running(is_fast=is_postponed) as broker:
+        steady, client = Steady(broker), Client(broker, "waiting")
+        steady.produce(base_sequence=0, **PRODUCER)
+        request = steady.produce_request(base_sequence=1, **PRODUCER)
+        if is_postponed:
+            jobs = broker.postpone()
+            client.send(request, PRODUCE)
+            broker.services.fast_path.produces.decompression = None
+            assert (client.responses, steady.partition.log.log_end_offset) == ([], 2)
+        MEANWHILE[event](steady)
+        if is_postponed:
+            run_inline(*jobs.pop())
+        else:
+            client.send(request, PRODUCE)
+        broker.settle()
+        return client.responses, broker.files()
+
+
 @pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("event", MEANWHILE)
 def test_a_postponed_request_has_the_result_of_one_that_arrives_when_the_worker_ends(event):
-    outcomes = []
-    for is_postponed in (True, False):
-        with running(is_fast=is_postponed) as broker:
-            steady, client = Steady(broker), Client(broker, "waiting")
-            steady.produce(base_sequence=0, **PRODUCER)
-            request = steady.produce_request(base_sequence=1, **PRODUCER)
-            if is_postponed:
-                jobs = broker.postpone()
-                client.send(request, PRODUCE)
-                broker.services.fast_path.produces.decompression = None
-                assert (client.responses, steady.partition.log.log_end_offset) == ([], 2)
-            MEANWHILE[event](steady)
-            if is_postponed:
-                run_inline(*jobs.pop())
-            else:
-                client.send(request, PRODUCE)
-            broker.settle()
-            outcomes.append((client.responses, broker.files()))
-    assert outcomes[0] == outcomes[1]
-    assert len(outcomes[0][0]) == 1
+    responses, files = responses_and_files(event, is_postponed=True)
+    assert (responses, files) == without_extension(responses_and_files, event, is_postponed=False).result()
+    assert len(responses) == 1
 
 
 @pytest.mark.quick(cases=1)

@@ -6,6 +6,7 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from harness.wire import decode_response
+from tests.fast_path.reference import without_extension
 from tests.fast_path.stage import Client, surviving_a_failure
 from tests.fast_path.steady import PRODUCE, Steady
 
@@ -76,6 +77,26 @@ def fail_the_sync(broker, _partition):
     broker.machine.disk.on_operation = fail
 
 
+def lose_the_leadership(broker, partition):
+    broker.assign(partition, 2, THREE, THREE)
+
+
+def begin_a_new_epoch(broker, partition):
+    broker.assign(partition, 1, (1,), (1,))
+
+
+def response_after(event, acks, version):
+    with surviving_a_failure() as broker:
+        steady = synced_topic(broker, 2)
+        request = steady.produce_request(acks)
+        request.topic_data[0].name = "t"
+        steady.client.send(request, version)
+        run_only_the_loop(broker)
+        event(broker, steady.partition)
+        broker.settle()
+        return steady.client.responses[-1]
+
+
 @pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("version", [3, 5, 8, 13])
 @pytest.mark.parametrize(
@@ -83,25 +104,13 @@ def fail_the_sync(broker, _partition):
     [
         (1, fail_the_sync, ErrorCode.KAFKA_STORAGE_ERROR),
         (-1, fail_the_sync, ErrorCode.KAFKA_STORAGE_ERROR),
-        (1, lambda broker, one: broker.assign(one, 2, THREE, THREE), ErrorCode.NOT_LEADER_OR_FOLLOWER),
-        (-1, lambda broker, one: broker.assign(one, 2, THREE, THREE), ErrorCode.NOT_LEADER_OR_FOLLOWER),
-        (-1, lambda broker, one: broker.assign(one, 1, (1,), (1,)), ErrorCode.NONE),
-        (1, lambda broker, one: broker.assign(one, 1, (1,), (1,)), ErrorCode.NONE),
+        (1, lose_the_leadership, ErrorCode.NOT_LEADER_OR_FOLLOWER),
+        (-1, lose_the_leadership, ErrorCode.NOT_LEADER_OR_FOLLOWER),
+        (-1, begin_a_new_epoch, ErrorCode.NONE),
+        (1, begin_a_new_epoch, ErrorCode.NONE),
     ],
 )
 def test_both_paths_respond_alike_to_what_happens_during_the_sync(version, acks, event, code):
-    responses = []
-    for is_fast in (True, False):
-        with surviving_a_failure() as broker:
-            steady = synced_topic(broker, 2)
-            if not is_fast:
-                broker.services.fast_path = None
-            request = steady.produce_request(acks)
-            request.topic_data[0].name = "t"
-            steady.client.send(request, version)
-            run_only_the_loop(broker)
-            event(broker, steady.partition)
-            broker.settle()
-            responses.append(steady.client.responses[-1])
-    assert responses[0] == responses[1]
-    assert decode_response(responses[0], 0, version).responses[0].partition_responses[0].error_code == code
+    response = response_after(event, acks, version)
+    assert response == without_extension(response_after, event, acks, version).result()
+    assert decode_response(response, 0, version).responses[0].partition_responses[0].error_code == code
