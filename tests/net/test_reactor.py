@@ -24,6 +24,7 @@ from barnabas.system.disk import OsDisk
 from barnabas.system.features import HAS_EPOLL
 from barnabas.system.region import FileSlice, LeasedFile
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.waiting import wait_until
 from tests.net.running import Client, Handler, Running, client_of, echo
 
 MIB = 1024 * 1024
@@ -130,7 +131,8 @@ def test_f40_slices_between_headers_reach_a_slow_reader_whole(mode: FetchMode, t
         statistics = running.on_loop(listener.statistics)
         assert (statistics.zero_copy_bytes > 0) == (mode is not FetchMode.HEAP)
         assert statistics.partial_sends > 0
-        assert running.on_loop(lambda: leased.holders) == 1
+        # The client can have the last byte before the sender thread has told the event loop.
+        wait_until(lambda: running.on_loop(lambda: leased.holders) == 1, "the release of the slices")
 
 
 def test_f22_f42_a_connection_reset_while_a_file_slice_is_sent_releases_its_lease(tmp_path: Path) -> None:
