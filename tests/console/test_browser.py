@@ -221,11 +221,13 @@ def test_the_topic_page_shows_readers_alters_the_topic_and_finds_a_record(page, 
 
 
 def test_a_long_search_goes_on_by_itself_can_be_stopped_and_fits_a_phone(page, broker):
-    # Records with a format are all decoded, so this search takes several steps on any machine.
+    # Records with a format are all decoded, and the partitions share the time of the first step. So this
+    # search takes several steps on any machine.
     with Wire(broker.port, TIMEOUT_S) as wire:
-        wire.make_topic("counts")
-        for values in ([(777).to_bytes(8)], *[[bytes(8)] * 20_000] * 75, [(1777).to_bytes(8)]):
+        wire.make_topic("counts", 11)
+        for values in ([(777).to_bytes(8)], *[[bytes(8)] * 20_000] * 15, [(1777).to_bytes(8)]):
             assert wire.produce_values("counts", values) == 0
+        assert {wire.produce_values("counts", [bytes(8)], number) for number in range(1, 11)} == {0}
     held = []
     page.route("**/records?*cursor=*", lambda step: held.append(step))  # noqa: PLW0108
     page.goto("/records?topic=counts&value_format=long&value=777")
@@ -237,7 +239,7 @@ def test_a_long_search_goes_on_by_itself_can_be_stopped_and_fits_a_phone(page, b
     assert len(held) == 1
     page.unroute_all(behavior="ignoreErrors")
     page.get_by_role("link", name="Continue the search").click()
-    expect(page.locator("#searched")).to_have_text("Read 1,500,002 records, of which 2 matched.")
+    expect(page.locator("#searched")).to_have_text("Read 300,012 records, of which 2 matched.")
     expect(column(page, "Records", 5)).to_have_text(["1777", "777"])
     audit(page, "search-done")
     page.set_viewport_size({"width": 375, "height": 700})

@@ -203,7 +203,7 @@ def test_a_search_that_is_cut_short_says_so_although_it_has_matches(broker, monk
         for values in ([b"v1"], *[[b""] * 100] * 40, [b"v2"]):
             assert wire.produce_values(topic, values) == 0
     monkeypatch.setattr(records, "STEP_S", 0.5)
-    monkeypatch.setattr(record_search, "time", SimpleNamespace(monotonic=itertools.count(0, 0.1).__next__))
+    monkeypatch.setattr(record_search, "time", SimpleNamespace(monotonic=itertools.count(0, 0.01).__next__))
     monkeypatch.setattr(records, "TIMEOUT_S", 10**9)
     monkeypatch.setattr(schemas, "_state", lambda _: State())
     query, shown = {"topic": topic, "position": position, "value": "v"}, []
