@@ -167,6 +167,10 @@ def test_before_time_alone_starts_at_the_beginning_and_stops_at_the_end(barnabas
     assert len(consume(barnabas.bootstrap, orders, "--before-time", "2999-01-01").stdout.split("\n")) == 41
 
 
+def test_the_timestamp_that_means_latest_is_refused_as_a_time_limit():
+    assert "use --exit-at-end" in consume("localhost:1", "t", "--before-time", "-1", code=2).stderr
+
+
 @pytest.mark.parametrize("group", ["--group", "--share-group"])
 @pytest.mark.parametrize("option", ["--key", "--header", "--contains"])
 def test_a_filter_is_refused_in_a_group(group, option):

@@ -69,6 +69,7 @@ _ASSIGNORS: Final = ("uniform", "range")
 _CODEC_MAX: Final = 4
 """The highest codec id (none, gzip, snappy, lz4, zstd), repeated here to avoid importing the codecs."""
 
+_SOCKET_BUFFERS: Final = ("socket.send.buffer.bytes", "socket.receive.buffer.bytes")
 
 DEFAULT: Final = SettingSource("default")
 _DYNAMIC_DEFAULT: Final = SettingSource("dynamic, for all brokers")
@@ -457,6 +458,8 @@ def _check_values(values: Values, provided: frozenset[str]) -> None:
                 connections_per_ip(text)
             if name == "broker.id" and value != -1:
                 BROKER.parse("node.id", text)
+            if name in _SOCKET_BUFFERS and isinstance(value, int) and (value == 0 or value < -1):
+                raise ValueError(f"{name} must be at least 1, or -1 for the system's size")
         except (ConfigError, ValueError) as error:
             why = f"the config provider's value is not valid for {name}" if name in provided else error
             raise SettingsError(f"{source.text}: {why}") from None

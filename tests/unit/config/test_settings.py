@@ -232,6 +232,8 @@ def test_any_input_loads_or_is_a_settings_error(prefix, name, value, listen):
         ({"text": "num.partitions=0"}, ["server.properties", "num.partitions"]),
         ({"overrides": ["num.partitions"]}, ["num.partitions", "KEY=VALUE"]),
         ({"text": "process.roles=broker"}, ["process.roles"]),
+        ({"text": "socket.send.buffer.bytes=0"}, ["socket.send.buffer.bytes must be at least 1, or -1"]),
+        ({"text": "socket.receive.buffer.bytes=-2"}, ["server.properties", "socket.receive.buffer.bytes"]),
         ({"text": "authorizer.class.name=x.Y"}, ["authorizer.class.name", "not supported"]),
         ({"text": "remote.log.storage.system.enable=true"}, ["needs remote.log.storage.url"]),
         ({"text": "controller.quorum.voters=1@a:1,2@b:2"}, ["controller.quorum.voters", "2@b:2"]),
