@@ -122,12 +122,16 @@ def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
-    """Keep the cycle collector away from the modules and test items, which last for the whole run."""
+    """Keep the cycle collector away from the modules and test items, which last for the whole run.
+
+    With Python's default threshold, the collector would still take a twentieth of the tests' CPU time.
+    """
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(10_000)
         gc.enable()
 
 

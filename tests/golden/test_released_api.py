@@ -10,6 +10,7 @@ import pickle
 import subprocess
 import sys
 from enum import EnumType
+from functools import cache
 from operator import attrgetter
 from types import FunctionType
 
@@ -34,8 +35,12 @@ from tests.support.storage_setup import batch
 from tests.unit.net.doubles import Bench, ScriptedTransport, framed, leased
 
 
+@cache
 def check_calls(function, released):
-    """Bind the shortest and the longest call of the release, by position and by keyword."""
+    """Bind the shortest and the longest call of the release, by position and by keyword.
+
+    Most functions are the same in many releases, so a call that succeeds is remembered.
+    """
     if any(kind.startswith("VAR_") for _, kind, _ in released):
         return
     signature = inspect.signature(function)
@@ -76,7 +81,7 @@ def test_released_names_resolve_and_take_their_arguments(release):
                     continue  # only members have them
                 found = attrgetter(name)(module)
                 if released is not None and inspect.isfunction(found):
-                    check_calls(found, released)
+                    check_calls(found, tuple(map(tuple, released)))
             except (AttributeError, TypeError) as error:
                 broken.append(f"{module_name}.{name}: {error}")
     assert not broken, "add to compat/aliases.py:\n" + "\n".join(broken)

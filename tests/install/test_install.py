@@ -24,6 +24,12 @@ PIP = [sys.executable, "-m", "pip", "--quiet"]
 pytestmark = pytest.mark.timeout(900)
 
 
+def install(python, *packages):
+    """Install into a new `venv` in the current folder. A pip of its own would take seconds more."""
+    subprocess.check_call([python, "-m", "venv", "--without-pip", "venv"])
+    subprocess.check_call([*PIP, "--python=venv/bin/python", "install", *packages])
+
+
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("state", released_data.STATES)
 def test_data_of_the_first_release_opens_with_nothing_missing(state, tmp_path):
@@ -66,9 +72,7 @@ def test_an_installed_broker_with_1024_descriptors_keeps_1200_partitions_across_
     monkeypatch.delenv("BARNABAS_PURE", raising=False)
     if not native:
         monkeypatch.setenv("CC", "false")
-    subprocess.check_call([python, "-m", "venv", "venv"])
-    package = wheel if source == "wheel" else f"git+{ROOT.as_uri()}"
-    subprocess.check_call(["venv/bin/pip", "install", "--quiet", package])
+    install(python, wheel if source == "wheel" else f"git+{ROOT.as_uri()}")
     program = ["sh", "-c", 'ulimit -n 1024 && exec venv/bin/barnabas "$@"', "sh"]  # soft and hard
     notice = subprocess.run([*program, "--version"], capture_output=True, text=True, check=True).stderr
     assert notice == "" if native else "the C extension is not built" in notice
@@ -98,8 +102,7 @@ def test_an_installed_broker_with_1024_descriptors_keeps_1200_partitions_across_
 def test_installing_registers_the_pytest_plugin(python, wheel, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONPATH", raising=False)
-    subprocess.check_call([python, "-m", "venv", "venv"])
-    subprocess.check_call(["venv/bin/pip", "install", "--quiet", wheel, "pytest"])
+    install(python, wheel, "pytest")
     Path("test_user.py").write_text(
         "def test(kafka_broker, kafka_cluster):\n"
         "    for kafka in (kafka_broker, kafka_cluster):\n"

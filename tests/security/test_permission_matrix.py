@@ -26,7 +26,6 @@ def test_every_route_declares_its_authorization():
     ] == []
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("route", ROUTES.values(), ids=lambda route: route.spec.name)
 def test_errors_and_hidden_resources_match_kafka(matrix, route):
     assert matrix[route.spec.name] == RECORDED[route.spec.name]

@@ -37,9 +37,17 @@ def test_every_rule_lists_existing_tests_and_mutations_that_match_the_source(rul
         path, _, name = test.partition("[")[0].partition("::")
         assert f"def {name.rpartition('::')[2]}" in (ROOT / path).read_text(), test
     for broken in rule.breaks:
-        text = broken.applied_to((ROOT / broken.file).read_text())
-        if broken.file.endswith(".py"):  # C is compiled when the mutation is run
-            ast.parse(text)  # a mutation that does not parse would fail any test
+        text = (ROOT / broken.file).read_text()
+        assert broken.applied_to(text) != text
+
+
+@pytest.mark.extended
+def test_every_mutated_file_parses() -> None:
+    """A mutation that does not parse would fail any test. C is compiled when the mutation is run."""
+    for rule in RULES:
+        for broken in rule.breaks:
+            if broken.file.endswith(".py"):
+                ast.parse(broken.applied_to((ROOT / broken.file).read_text()), f"{rule.name}: {broken.what}")
 
 
 def test_each_documented_destructive_operation_and_total_limit_has_a_rule() -> None:
