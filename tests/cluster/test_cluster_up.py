@@ -131,7 +131,9 @@ def cluster_up(environment, *arguments):
 
 @pytest.mark.extended
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("controller", ["embedded", pytest.param("kafka", marks=pytest.mark.interop)])
+@pytest.mark.parametrize(
+    "controller", ["embedded", pytest.param("kafka", marks=[pytest.mark.interop, pytest.mark.slow])]
+)
 def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(home, controller):
     for jar in pinned_jars() if controller == "kafka" else ():
         served = home / "mirror" / jar.name

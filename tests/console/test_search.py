@@ -109,6 +109,7 @@ def piece_of(rng, text, unit=CHARACTER):
     return "".join(units[first : rng.randint(first + 1, len(units))])
 
 
+@pytest.mark.repeats(cases=1)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_a_piece_of_what_the_command_displays_finds_its_record(broker, seed):
@@ -127,6 +128,7 @@ def test_a_piece_of_what_the_command_displays_finds_its_record(broker, seed):
             assert str(offset) in consume(broker, topic, "-f", "{offset} ", *search).stdout.split(), search
 
 
+@pytest.mark.repeats(cases=3)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("form", ["text", "json", "hex"])

@@ -41,8 +41,7 @@ def final_files(seed, folder):
     return found
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(1, 4, 30))
+@pytest.mark.parametrize("seed", seeds(0, 4, 30))
 def test_a_seed_leaves_the_same_files_whatever_the_hash_seed(seed, tmp_path):
     def run(hash_seed):
         (folder := tmp_path / hash_seed).mkdir()

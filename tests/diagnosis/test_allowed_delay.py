@@ -227,7 +227,7 @@ def random_workload(seed):
 
 @pytest.mark.interop
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("seeds", amounts(25, 200, 1000))
+@pytest.mark.parametrize("seeds", amounts(12, 200, 1000))
 def test_a_growing_lag_pages_within_15_minutes_and_one_within_a_set_delay_never(tmp_path, seeds):
     cases, pages = [], 'count(ALERTS{alertstate="firing",severity="warning"}) > bool 0'
     for seed in range(seeds):

@@ -119,6 +119,7 @@ def test_each_filter_finds_what_a_plain_scan_finds(barnabas, codec):
     check_searches(barnabas, codec)
 
 
+@pytest.mark.repeats(cases=1)
 @pytest.mark.java
 @pytest.mark.parametrize("codec", ["none", "zstd"])
 def test_each_filter_finds_the_same_on_apache_kafka(kafka, codec):

@@ -52,7 +52,9 @@ def other(realm, tmp_path_factory):
         yield running
 
 
-@pytest.fixture(scope="module", params=["barnabas", pytest.param("kafka", marks=pytest.mark.java)])
+@pytest.fixture(
+    scope="module", params=["barnabas", pytest.param("kafka", marks=[pytest.mark.java, pytest.mark.slow])]
+)
 def broker(request, realm, other, tmp_path_factory):
     """Only alice may see the topic `hers`, and only bob `his`. The keytab also has the service `web`."""
     folder = tmp_path_factory.mktemp(request.param)

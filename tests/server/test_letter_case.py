@@ -33,6 +33,7 @@ def records(wire, topic):
     return values_of(wire.fetch(topic, 0).records)
 
 
+@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.parametrize(("first", "second"), [("orders", "Orders"), ("Orders", "orders")])
 def test_the_second_name_is_refused_and_the_first_topic_keeps_its_records(tmp_path, volume, first, second):

@@ -134,6 +134,7 @@ def check(group: ClassicGroup, driver: ClassicDriver) -> None:
         assert not group.members
 
 
+@pytest.mark.repeats(cases=12)
 @pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_requests_keep_the_invariants_and_leave_an_empty_group(seed: int) -> None:

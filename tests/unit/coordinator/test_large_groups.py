@@ -100,6 +100,7 @@ def share_beat(broker, member_id, names=None):
     assert broker.client.ask(ShareRequests("g", member_id).heartbeat(epoch, names), 1).error_code == 0
 
 
+@pytest.mark.repeats(cases=6)
 @pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("seed", range(20))
 def test_share_members_get_all_their_partitions_once_the_topics_stop_changing(broker, seed):

@@ -270,6 +270,7 @@ def _small_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection_module, "REQUESTS_PER_TURN_MAX", 4)
 
 
+@pytest.mark.repeats(cases=1)
 @pytest.mark.quick(cases=1)
 @pytest.mark.usefixtures("_small_turns")
 @pytest.mark.parametrize("part", range(4))

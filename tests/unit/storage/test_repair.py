@@ -233,6 +233,7 @@ def test_a_repair_that_is_interrupted_at_any_step_is_finished_by_the_next(lost, 
     assert step > 10
 
 
+@pytest.mark.repeats(cases=20)
 @pytest.mark.quick(cases=20)
 @pytest.mark.parametrize("seed", range(100))
 def test_a_survey_of_any_bytes_ends_and_accounts_for_all_of_them(seed):

@@ -170,6 +170,7 @@ def test_shutdown_completes_waiting_and_later_operations() -> None:
     setup.assert_empty()
 
 
+@pytest.mark.repeats(cases=10)
 @pytest.mark.quick(cases=8)
 @pytest.mark.parametrize("seed", range(40))
 def test_f28_each_operation_ends_exactly_once_under_random_interleavings(seed: int) -> None:
