@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-import threading
 from itertools import count
 
 import pytest
@@ -13,7 +12,6 @@ from barnabas.exploration.reporting.findings import Outcome, covering, explain
 from barnabas.exploration.reporting.summary import Summary
 from barnabas.exploration.running import watching
 from barnabas.exploration.running.search import search
-from barnabas.system.interruption import interrupted_when
 from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
 from tests.support.histories import assessment, ending, history, judge, verdicts
 
@@ -343,20 +341,30 @@ def test_a_stop_at_one_error_does_not_end_the_rerun_with_another():
     assert ran == [REFUSE, TAKE]
 
 
+INTERRUPTED_TEST = """
+import subprocess, sys, threading
+from barnabas.system.interruption import interrupted_when
+
+service = sys.argv[1]
+is_over, interrupted, stopping = threading.Event(), threading.Event(), threading.Event()
+thread = threading.Thread(target=stopping.wait)
+with interrupted_when(is_over.is_set, interrupted.set):
+    if service == "thread":
+        thread.start()
+    elif service == "process":
+        subprocess.run([sys.executable, "-c", ""], check=True)
+    is_over.set()
+    print(interrupted.wait(30 if service == "none" else 0.5), end="")
+    stopping.set()
+"""
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="it has no SIGUSR2")
 @pytest.mark.parametrize("service", ["none", "thread", "process"])
 def test_a_test_is_not_interrupted_before_it_has_stopped_its_own_service(service):
-    is_over, interrupted, stopping = threading.Event(), threading.Event(), threading.Event()
-    thread = threading.Thread(target=stopping.wait)
-    with interrupted_when(is_over.is_set, interrupted.set):
-        if service == "thread":
-            thread.start()
-        elif service == "process":
-            subprocess.run([sys.executable, "-c", ""], check=True)
-        is_over.set()
-        is_early = interrupted.wait(30 if service == "none" else 0.5)
-        stopping.set()
-    assert is_early == (service == "none")
+    # In this process, a thread or process that another test's leftovers start would count as the service.
+    is_early = subprocess.check_output([sys.executable, "-c", INTERRUPTED_TEST, service], text=True)
+    assert is_early == str(service == "none")
 
 
 COMMIT = "drop_request:OffsetCommit"
