@@ -136,7 +136,6 @@ def test_refused_sequences_are_parsed_from_librdkafkas_debug_log():
             producer.flush(0.5)
         assert producer.flush(60) == 0
         producer.poll(0)
-    testing.shutdown()
     assert {(one.partition, one.epoch, one.base_sequence) for one in refusals} == {(0, 0, 2), (0, 0, 3)}
 
 

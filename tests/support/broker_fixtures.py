@@ -1,14 +1,8 @@
-"""Fixtures for the tests of barnabas.testing and of exploration."""
+"""A fixture for the tests of barnabas.testing and of exploration."""
 
 import pytest
 
 from barnabas import testing
-
-
-@pytest.fixture(scope="module", autouse=True)
-def no_helper_left():
-    yield
-    testing.shutdown()
 
 
 @pytest.fixture
