@@ -30,11 +30,8 @@ from tests.changes import Checkout, NoCheckoutError
 WORKERS = 4
 """For CI's two cores: tests spend almost half of their time waiting for clients, JVMs and timeouts."""
 
-QUICK_WORKERS = 3
+QUICK_WORKERS = 2
 """Quick tests wait less, and each worker collects all of them and starts helper processes of its own."""
-
-CHANGED_WORKERS = 2
-"""Unit tests do not wait, and each further worker imports all of them again."""
 
 SLOW_WORKERS = 3
 """A full-size run can keep both cores busy by itself."""
@@ -220,7 +217,7 @@ def main(arguments: list[str]) -> int:
             return 0
         # First, or a final --debug would take a test file for its log and overwrite it.
         arguments = [*map(str, chosen), *arguments]
-        workers = min(CHANGED_WORKERS if is_quick else workers, len(chosen))
+        workers = min(workers, len(chosen))
         options = " ".join(f"--area {area}" for area in areas)
         left_out = [f"Slow areas to run: ./dev test {options}" if areas else "No slow area is affected."]
     if is_quick:

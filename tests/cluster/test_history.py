@@ -117,6 +117,7 @@ def test_a_fatal_error_is_excused_only_after_a_timeout_and_a_restart_of_kafka(
     assert log.forgotten == forgotten
 
 
+@pytest.mark.extended
 def test_refused_sequences_are_parsed_from_librdkafkas_debug_log():
     refusals = set()
     config = {

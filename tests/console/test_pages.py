@@ -216,6 +216,7 @@ def test_a_search_that_is_cut_short_says_so_although_it_has_matches(broker, monk
     assert (page["read_count"], page["match_count"]) == (4_002, 2)
 
 
+@pytest.mark.extended
 def test_a_search_from_the_end_advances_although_each_fetch_takes_a_whole_step(broker, monkeypatch):
     with Wire(broker.port, 60) as wire:
         wire.make_topic("far")

@@ -109,8 +109,8 @@ def piece_of(rng, text, unit=CHARACTER):
     return "".join(units[first : rng.randint(first + 1, len(units))])
 
 
+@pytest.mark.extended
 @pytest.mark.repeats(cases=1)
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_a_piece_of_what_the_command_displays_finds_its_record(broker, seed):
     rng = random.Random(seed)

@@ -120,6 +120,7 @@ def test_a_situation_gets_its_causes(name):
     assert " ".join("/".join([finding.cause, *finding.also_fits]) for finding in findings) == expected
 
 
+@pytest.mark.extended
 def test_any_mixture_of_evidence_can_be_judged_and_printed_and_is_left_unchanged():
     chance = random.Random(1)
     for _ in range(1000):

@@ -33,6 +33,7 @@ def test_both_paths_agree_with_flush_messages_and_early_quotas(seed, tmp_path):
     assert paths["Produce"][""] > 10
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(1, 20, 60))
 def test_r14_both_paths_redirect_alike_while_racks_and_the_isr_change(seed):
     paths = compare(seed, 1500, has_racks=True)

@@ -39,7 +39,7 @@ def played(request, tmp_path_factory):
     return play
 
 
-@pytest.mark.quick(cases=120)
+@pytest.mark.quick(cases=80)
 @pytest.mark.parametrize(("suite", "name"), SCENARIOS.values(), ids=list(SCENARIOS))
 def test_responses_match_the_recording(suite, name, played):
     suite.assert_same(name, suite.recording[name], played(suite)[name].result(), suite.allowed)

@@ -71,6 +71,7 @@ def test_the_consoles_defaults_send_a_correction(kafka, topic, writer):
     assert contents(kafka.records(origin)[1:]) == [(0, b"k", b"broken", OWN), (0, b"k", b"good", OWN)]
 
 
+@pytest.mark.extended
 def test_a_correction_by_another_producer_and_an_edit_to_a_tombstone_are_sent(kafka, topic):
     origin, dlq = topic(), topic()
     kafka.produce(origin, "broken", timestamp_ms=5)

@@ -354,6 +354,7 @@ def test_a_letter_without_its_copy_is_no_tombstone_in_a_compacted_queue_and_repl
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("which", ["broker", "strict"])
 def test_letters_that_the_queue_accepts_in_no_form_are_logged_counted_and_given_up(request, which):
     broker = request.getfixturevalue(which)

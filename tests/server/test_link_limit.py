@@ -167,7 +167,7 @@ def test_f47_a_limit_ends_although_each_fetch_comes_late(broker):
     assert max(received[:15]) < EVERYTHING == received[-1]
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.skipif(not IS_LINUX, reason="needs TCP_INFO")
 @pytest.mark.parametrize("broker", ["extension", "python"], indirect=True)
 def test_f47_a_client_that_asks_again_without_hanging_up_is_limited(broker):

@@ -46,7 +46,7 @@ def mutated(run, chance):
     return History(events)
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("source", ["tables", "requests"])
 def test_strict_mode_fails_for_any_row_or_request_that_is_lost_repeated_or_changed(source):
     def run_of(fault):
