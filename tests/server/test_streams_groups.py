@@ -24,10 +24,15 @@ from barnabas.timing.steps import StepRunner, wait_for
 from barnabas.web.metrics.groups import group_families
 from harness.security import add_acls, quota_request
 from harness.streams import RETRIABLE, StreamsMember, describe, round_is_quiet, subtopology, topology
-from harness.waiting import wait_until
+from harness.waiting import poll, wait_until
 from tests.security.secured import Secured
 
 PROMPT = {"group.streams.initial.rebalance.delay.ms": "0", "group.streams.assignment.interval.ms": "0"}
+LOADING = (
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.NOT_COORDINATOR,
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+)
 
 
 def word_count():
@@ -236,7 +241,7 @@ def test_streams_groups_take_at_most_a_quarter_more_memory_than_the_coordinators
     with Secured(tmp_path, PROMPT | {"coordinator.max.state.bytes": str(limit_bytes)}) as secured:
         secured.admin.make_topic("in", partitions)
         secured.admin.ask(m.FindCoordinatorRequest(key="app"), 3)
-        assert start("imports", 1) == 0
+        assert poll(lambda: start("imports", 1), lambda code: code not in LOADING, "a coordinator") == 0
         tracemalloc.start()
         try:
             codes = (start(f"app{number}", subtopologies) for number in range(10_000))
