@@ -25,7 +25,6 @@ def with_right_crc(batch: bytearray) -> bytes:
     return bytes(batch)
 
 
-@pytest.mark.repeats(cases=2)
 @pytest.mark.extended
 @pytest.mark.parametrize("codec", list(Codec))
 def test_a_mutated_batch_passes_validation_only_if_it_parses_and_uses_bounded_memory(codec: Codec) -> None:

@@ -89,7 +89,6 @@ def test_f44_cold_records_are_read_by_workers_and_are_unchanged(broker: Barnabas
     assert found["read_bytes"] > 0
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 def test_f44_cold_indexes_and_headers_are_read_by_workers_after_a_restart(broker: BarnabasBroker) -> None:
     broker.stop()

@@ -136,7 +136,7 @@ def test_share_state_and_members_survive_pruning_of_the_state_topic_and_a_kill(t
             wait_until(lambda: wire.ask(busy.heartbeat(epoch), 1).member_epoch == epoch, "the same member")
 
 
-@pytest.mark.extended
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("chosen", range(3))
 def test_resetting_one_partition_of_a_new_share_group_to_0_makes_the_others_start_at_0(either, chosen):
     name = f"partial-{chosen}"

@@ -75,7 +75,6 @@ def test_a_request_that_auto_creates_a_topic_fails_and_succeeds_on_retry(wire):
         assert [wire.ask(find, 3).error_code for _ in "12"] == [ErrorCode.COORDINATOR_NOT_AVAILABLE, 0]
 
 
-@pytest.mark.extended
 def test_a_duplicate_produce_partition_keeps_its_last_batch_and_malformed_fetches_and_joins_fail(kafka, wire):
     twice = produce_request("a", build_batch([b"first"]))
     twice.topic_data[0].partition_data += (
