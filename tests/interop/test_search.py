@@ -119,7 +119,6 @@ def test_each_filter_finds_what_a_plain_scan_finds(barnabas, codec):
     check_searches(barnabas, codec)
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.java
 @pytest.mark.parametrize("codec", ["none", "zstd"])
 def test_each_filter_finds_the_same_on_apache_kafka(kafka, codec):
@@ -169,7 +168,8 @@ def test_before_time_alone_starts_at_the_beginning_and_stops_at_the_end(barnabas
 
 
 def test_the_timestamp_that_means_latest_is_refused_as_a_time_limit():
-    assert "use --exit-at-end" in consume("localhost:1", "t", "--before-time", "-1", code=2).stderr
+    done = consume("localhost:1", "t", "--before-time", "-1", code=2)
+    assert "use --from-beginning --exit-at-end" in done.stderr
 
 
 @pytest.mark.parametrize("group", ["--group", "--share-group"])

@@ -331,7 +331,8 @@ def _check_combinations(given: dict[str, Any], wanted: RecordFilter) -> None:
         raise click.UsageError("--before-time ends the reading, so it excludes --follow")
     if given["before_time"] is not None and given["before_time"] < 0:
         raise click.UsageError(
-            f"no record is from before the time {given['before_time']}; to stop at the end, use --exit-at-end"
+            f"no record is from before the time {given['before_time']}; "
+            "to read all records and stop, use --from-beginning --exit-at-end"
         )
     if wanted.has_conditions and (group, share_group) != (None, None):
         raise click.UsageError(

@@ -201,7 +201,7 @@ class MetadataObserver:
             except MetadataError as error:
                 self._fail(str(error))
             except Exception as error:
-                _log.exception("internal error while applying metadata")
+                _log.exception("internal error while applying metadata; this is a bug, so please report it")
                 self._fail(f"the metadata could not be applied: {error!r}")
 
         self._channel.send(self._quorum.address, request, received, _WAIT_MS + self._timeout_ms)
@@ -210,7 +210,12 @@ class MetadataObserver:
         controller = address_text(*self._quorum.address)
         if self.failures.get(controller) != why:
             self.failures[controller] = why
-            _log.warning("controller %s: %s; retrying", controller, why)
+            _log.warning(
+                "controller %s: %s; retrying; if this lasts, check that controller and the quorum's "
+                "addresses in this broker's settings",
+                controller,
+                why,
+            )
         self._quorum.rotate()
         least_ms = self._settings.integer("controller.quorum.retry.backoff.ms")
         self._backoff_ms = max(next_backoff(self._backoff_ms, 1, _BACKOFF_MS_MAX), least_ms)

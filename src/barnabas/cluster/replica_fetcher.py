@@ -251,7 +251,12 @@ class ReplicaFetcher:
         if response is None or response.error_code:
             why = self._channel.failure if response is None else error_name(response.error_code)
             if self._backoff_ms == _FIRST_BACKOFF_MS and self.following:  # when the first retry fails too
-                _log.warning("cannot fetch from broker %d: %s; retrying", self._leader_id, why)
+                _log.warning(
+                    "cannot fetch from broker %d: %s; retrying; if this lasts, check that broker and its "
+                    "advertised.listeners",
+                    self._leader_id,
+                    why,
+                )
             stuck = [one for one in self.following.values() if self._keeps_failing(one) and not one.problem]
             for one in stuck:
                 one.problem = why
@@ -477,7 +482,7 @@ class ReplicaFetcher:
         if str(error) != one.problem:
             one.problem = str(error)
             _log.error(
-                "%s cannot be replicated from broker %d: %s",
+                "%s cannot be replicated from broker %d: %s; if this lasts, check that broker's log",
                 one.partition.log.name, self._leader_id, error,
                 exc_info=not isinstance(error, ApiError | OSError),
             )  # fmt: skip
@@ -563,7 +568,8 @@ def _rest_of_dropped(log: Log, records: Any) -> bytes | None:
     if not is_sound or not replaces_lost_records(header) or header.last_offset < end:
         return None
     _log.warning(
-        "%s: the leader has given up offsets %d to %d; this replica keeps those below %d and skips the rest",
+        "%s: the leader has given up offsets %d to %d; this replica keeps those below %d and skips the "
+        "rest; a backup may still have them",
         log.name, header.base_offset, header.last_offset, end,
     )  # fmt: skip
     epoch = max(header.partition_leader_epoch, log.leader_epochs.latest_epoch)

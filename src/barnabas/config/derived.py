@@ -157,4 +157,8 @@ def add_container_listener(values: Values, host: str, port: int) -> None:
         values[key] = (f"{values.get(key, ('', source))[0]},{entry}".lstrip(","), source)
     for key in [key for key in values if key.startswith(prefix)]:
         values.setdefault(f"{LISTENER_PREFIX}{_CONTAINER.lower()}.{key.removeprefix(prefix)}", values[key])
-    _log.warning("the container listener is open to the network, with security protocol %s", protocol.name)
+    _log.warning(
+        "the container listener is open to the network, with security protocol %s; restrict access with a "
+        "firewall if others share that network",
+        protocol.name,
+    )

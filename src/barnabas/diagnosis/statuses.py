@@ -89,7 +89,7 @@ class GroupStatuses:
         try:
             self._check()
         except (NoBrokerError, CommandError) as error:
-            _log.warning("the status of groups could not be checked: %s", error)
+            _log.warning("the status of groups could not be checked: %s; the next check tries again", error)
         finally:
             pause_s = (time.thread_time() - cpu_before_s) * _PAUSE_PER_CPU_S
             self._due_s = time.monotonic() + min(pause_s, _PAUSE_S_MAX)
@@ -106,7 +106,9 @@ class GroupStatuses:
                 diagnosis = diagnose(evidence)
             except Exception:  # one group must not cost the others their alerts
                 if not has_failed:
-                    _log.exception("internal error in the check of group %r", name)
+                    _log.exception(
+                        "internal error in the check of group %r; this is a bug, so please report it", name
+                    )
                 has_failed = True
                 continue
             if evidence.group is not None:

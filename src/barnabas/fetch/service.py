@@ -221,7 +221,9 @@ class FetchService:
     def _fail(self, fetch: _Fetch) -> None:
         """Respond with UNKNOWN_SERVER_ERROR for every partition, so that the client does not wait forever."""
         topics = sorted({request.topic for request in fetch.requests})[:10]
-        _log.error("internal error while reading for a fetch of %s", topics)  # the event loop logs the rest
+        _log.error(
+            "internal error while reading for a fetch of %s; this is a bug, so please report it", topics
+        )  # the event loop logs the rest
         release_records(fetch.results)
         fetch.results = [FetchPartitionResult(ErrorCode.UNKNOWN_SERVER_ERROR) for _ in fetch.requests]
         fetch.records_bytes = 0

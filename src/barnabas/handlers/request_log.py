@@ -137,7 +137,8 @@ class RequestLog:
             if not self._has_failed:
                 self._has_failed = True
                 _log.error(
-                    "cannot write the request log %s, so it will miss requests: %s",
+                    "cannot write the request log %s, so it will miss requests: %s; check request.log.file "
+                    "and its disk",
                     self._path,
                     os.strerror(error.errno or 0),
                 )

@@ -247,7 +247,7 @@ class Acceptor:
         self.failures += 1
         self._throttle.warning(
             log,
-            "Cannot accept connections now: %s (ulimit -n is %d)",
+            "Cannot accept connections now: %s (ulimit -n is %d); raise that limit, or lower max.connections",
             os.strerror(error.errno or 0),
             descriptors.limit(),
         )

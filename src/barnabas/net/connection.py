@@ -343,7 +343,11 @@ class Connection:
         if isinstance(error, ProtocolError):
             throttle.warning(log, "Closing connection %s: %s", self.id, error)
         else:
-            throttle.exception(log, "Closing connection %s: unexpected error in a request", self.id)
+            throttle.exception(
+                log,
+                "Closing connection %s: unexpected error in a request; this is a bug, so please report it",
+                self.id,
+            )
         self.close(str(error))
 
     def close(self, reason: str) -> None:
@@ -361,7 +365,9 @@ class Connection:
         try:
             self._handler.connection_closed(self)
         except Exception:
-            self._loop.throttle.exception(log, "Connection %s: connection_closed failed", self.id)
+            self._loop.throttle.exception(
+                log, "Connection %s: connection_closed failed; this is a bug, so please report it", self.id
+            )
 
     def close_after_flush(self, reason: str) -> None:
         if self._output.buffer:

@@ -499,14 +499,18 @@ class Reactor:
             self._calls.append(calls.popleft())
 
     def _connection_failed(self, connection: Connection) -> None:
-        self.throttle.exception(log, "Closing connection %s: unexpected error", connection.id)
+        self.throttle.exception(
+            log, "Closing connection %s: unexpected error; this is a bug, so please report it", connection.id
+        )
         connection.close("unexpected error")
 
     def _run_call(self, callback: Callable[[], object]) -> None:
         try:
             callback()
         except Exception:
-            self.throttle.exception(log, "A call of the event loop failed: %r", callback)
+            self.throttle.exception(
+                log, "A call of the event loop failed: %r; this is a bug, so please report it", callback
+            )
 
     def _wake(self) -> None:
         # The lock keeps `run` from closing the descriptor, which another file could then reuse.

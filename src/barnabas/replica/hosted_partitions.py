@@ -518,7 +518,10 @@ class HostedPartitions:
     def _open_log(self, topic: TopicImage, number: int, config: LogConfig, *, is_new: bool) -> Log:
         found = self._log_manager.logs.get(TopicPartition(topic.name, number))
         if found is not None and found.topic_id is None and found.log_end_offset:
-            logger.warning("%s has offsets but no topic id in partition.metadata", found.name)
+            logger.warning(
+                "%s has offsets but no topic id in partition.metadata; check it with barnabas doctor",
+                found.name,
+            )
             if not self.adopts_logs:
                 self._log_manager.set_aside(topic.name, number)
         try:

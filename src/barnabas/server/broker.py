@@ -626,7 +626,11 @@ class Broker:
         try:
             self._reactor.add_listener(LocalListener(self.local_socket_path, commands))
         except ListenError as error:
-            _log.warning("%s; the admin socket is unavailable", error)
+            _log.warning(
+                "%s; the admin socket is unavailable, so commands that need it, such as barnabas backup, "
+                "cannot reach this broker",
+                error,
+            )
 
     @property
     def local_socket_path(self) -> str:

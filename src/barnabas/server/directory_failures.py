@@ -64,7 +64,12 @@ class DirectoryFailures:
 
     def metadata_directory_failed(self, directory: LogDirectory, error: OSError) -> None:
         """Log the failure of a metadata.log.dir outside log.dirs, and stop the broker."""
-        _log.error("%s goes offline: %s: %s", directory.path, directory.failed_while, error)
+        _log.error(
+            "%s goes offline: %s: %s; check that disk, and then restart the broker",
+            directory.path,
+            directory.failed_while,
+            error,
+        )
         self.failed(directory)
 
     def _shut_down(self, why: str) -> None:

@@ -267,7 +267,9 @@ class DiskSpace:
             if error is not None and error.errno not in (errno.ENOSPC, *SHORTAGES):
                 volume.reserves = False
                 _log.warning(
-                    "%s cannot reserve space for a restart on a full disk: %s", directory.path, error
+                    "%s cannot reserve space for a restart on a full disk: %s; watch its free space",
+                    directory.path,
+                    error,
                 )
 
         volume.is_resizing = True

@@ -183,8 +183,9 @@ class DynamicConfigs:
                 )
                 if was_required and is_open:
                     _log.warning(
-                        "a dynamic config replaces a secured listener with an open one: "
-                        "%s admits clients without a certificate",
+                        "a dynamic config replaces a secured listener with an open one: %s admits clients "
+                        "without a certificate; if that is not meant, change it with `barnabas configs "
+                        "alter`",
                         address.name,
                     )
             except TlsConfigError as error:

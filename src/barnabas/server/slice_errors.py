@@ -45,7 +45,11 @@ class SliceErrors:
             self._in_flight.discard(key)
             leased.release()
             if error is None:
-                _log.warning("%s is readable, although sending from it failed: %s", key[0], cause)
+                _log.warning(
+                    "%s is readable, although sending from it failed: %s; if this recurs, check the disk",
+                    key[0],
+                    cause,
+                )
             else:
                 directory.failed(error, f"reading {key[0]} for a fetch")
 

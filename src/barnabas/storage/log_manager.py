@@ -295,7 +295,12 @@ class LogManager:
         return [(directory, held[directory.path]) for directory in self.directories]
 
     def _directory_failed(self, directory: LogDirectory, error: OSError) -> None:
-        log.error("%s goes offline: %s: %s", directory.path, directory.failed_while, error)
+        log.error(
+            "%s goes offline: %s: %s; check that disk, and then restart the broker",
+            directory.path,
+            directory.failed_while,
+            error,
+        )
         if self.registry.made_future_logs is not None:
             self.registry.made_future_logs.directory_failed(directory)
         if self._started and self._on_directory_failure is not None:

@@ -253,7 +253,10 @@ class Retention:
                     continue
                 dropped = delete_expired(known, high_watermark, rules, segments_max=SEGMENTS_PER_TURN)
             except OSError as error:
-                log.error("%s", known.directory.failed(error, f"reading the age of a segment of {key}"))
+                log.error(
+                    "%s; if this lasts, check the disk and the limit on open files",
+                    known.directory.failed(error, f"reading the age of a segment of {key}"),
+                )
                 return
             except ApiError as error:
                 log.error("retention of %s: %s; the next retention check tries again", key, error)
@@ -283,7 +286,10 @@ class Retention:
             if known.report_if_removed(failed):
                 failed.learn_age(self._written_by_ms(known, failed), failed.base_offset)
                 return True
-            log.error("%s", known.directory.failed(error, f"reading the age of {failed!r}"))
+            log.error(
+                "%s; if this lasts, check the disk and the limit on open files",
+                known.directory.failed(error, f"reading the age of {failed!r}"),
+            )
             return False
         return True
 

@@ -57,11 +57,15 @@ def log_to_stderr(formatter: PriorityFormatter, level: int) -> None:
     handler.setFormatter(formatter)
     logging.basicConfig(level=level, handlers=[handler])
     if is_journal():
-        sys.excepthook = lambda *error: logging.root.critical("internal error", exc_info=error)
+        sys.excepthook = lambda *error: logging.root.critical(
+            "internal error; this is a bug, so please report it", exc_info=error
+        )
         threading.excepthook = _log_thread_crash
 
 
 def _log_thread_crash(crash: threading.ExceptHookArgs) -> None:
     if crash.exc_type is not SystemExit:
         name = crash.thread.name if crash.thread else "unknown"
-        logging.root.critical("internal error in thread %s", name, exc_info=crash.exc_value)
+        logging.root.critical(
+            "internal error in thread %s; this is a bug, so please report it", name, exc_info=crash.exc_value
+        )

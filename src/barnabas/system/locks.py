@@ -51,7 +51,12 @@ def lock_file(path: str, mode: int) -> tuple[int, ExitStack] | None:
             acquired = _try_lock(local_fd)
             if acquired is None:
                 raise OSError(errno.ENOLCK, "the file system does not support locks", path)
-            _log.warning("%s cannot be locked; %s keeps out only Barnabas on this machine", path, local)
+            _log.warning(
+                "%s cannot be locked; %s keeps out only Barnabas on this machine, so start no other broker "
+                "on that directory",
+                path,
+                local,
+            )
         if not acquired:
             return None
         _held.add(identity)

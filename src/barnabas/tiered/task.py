@@ -200,7 +200,10 @@ class PartitionTask:
         if (yield from self._has_other_records(history)):
             start = log.local_log_start_offset
             _log.warning(
-                "%s: the remote segments from offset %d on diverge from the local log", log.name, start
+                "%s: the remote segments from offset %d on diverge from the local log; check whether this "
+                "broker was restored from an older backup",
+                log.name,
+                start,
             )
             manifest = replace(
                 manifest,

@@ -45,7 +45,12 @@ class TieredTopics:
         try:
             return set(map(uuid_from_text, read_lines(self._disk, path) or ()))
         except (CheckpointError, ValueError) as error:
-            _log.warning("%s is corrupt; objects of deleted topics may stay in the store: %s", path, error)
+            _log.warning(
+                "%s is corrupt; objects of deleted topics may stay in the store: %s; check the store for "
+                "prefixes of topics that no longer exist",
+                path,
+                error,
+            )
             return set()
 
     def note_deleted(self, topic_ids: set[bytes]) -> None:
@@ -80,7 +85,11 @@ class TieredTopics:
                 self._store_deleted(self.deleted - {topic_id})
         except (StoreError, OSError) as error:
             if self.error is None:
-                _log.error("tiered storage is unavailable and will be retried: %s", error)
+                _log.error(
+                    "tiered storage is unavailable and will be retried: %s; check the store at "
+                    "remote.log.storage.url",
+                    error,
+                )
             self.error = str(error)
         else:
             self.error = None

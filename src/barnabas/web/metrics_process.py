@@ -179,7 +179,11 @@ class MetricsProcess:
                 )
             self.pid = self._process.pid
         except OSError as error:
-            _log.error("the process that serves metrics cannot be started: %s", error)
+            _log.error(
+                "the process that serves metrics cannot be started: %s; check the limits on processes and "
+                "memory",
+                error,
+            )
 
 
 def _bind(key: str, address: tuple[str, int]) -> socket.socket:

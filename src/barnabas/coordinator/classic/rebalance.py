@@ -192,7 +192,11 @@ class ClassicRebalances:
         if error is None:
             _log.info("group %r: generation %d is empty", group.group_id, group.generation_id)
             return
-        _log.warning("group %r: cannot persist the empty group: %s; retrying", group.group_id, error)
+        _log.warning(
+            "group %r: cannot persist the empty group: %s; retrying; if this lasts, check __consumer_offsets",
+            group.group_id,
+            error,
+        )
         delay_ms = _RETRY_MS if is_passing(error.code) else PERMANENT_RETRY_DELAY_MS
         self._context.timers.schedule(
             _join_key(group), delay_ms, lambda now_ms: self.complete_join(group, now_ms)

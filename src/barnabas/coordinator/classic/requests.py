@@ -92,7 +92,9 @@ def _assign(
     left_out = [name for name in group.members if name not in assignments]
     if left_out:
         _log.warning(
-            "group %r: the leader assigned nothing to %s", group.group_id, format_member_ids(left_out)
+            "group %r: the leader assigned nothing to %s; check the consumers' partition.assignment.strategy",
+            group.group_id,
+            format_member_ids(left_out),
         )
     generation_id = group.generation_id
 

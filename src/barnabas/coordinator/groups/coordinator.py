@@ -184,7 +184,9 @@ class GroupCoordinator:
             except Exception:
                 # A bug in one shard must not keep the change from the others.
                 _log.exception(
-                    "partition %d: internal error while applying a metadata change", shard.partition
+                    "__consumer_offsets-%d: internal error while applying a metadata change; this is a bug, "
+                    "so please report it",
+                    shard.partition,
                 )
 
     def partitions_changed(self) -> None:

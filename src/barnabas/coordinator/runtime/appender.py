@@ -116,7 +116,7 @@ class Appender:
                 if size_bytes > bytes_max and outcome.is_atomic:
                     break
         except ValueError:
-            _log.exception("%s: cannot encode a record", hosted)
+            _log.exception("%s: cannot encode a record; this is a bug, so please report it", hosted)
             ended(ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
         refusal = None
@@ -233,7 +233,7 @@ class Appender:
                 hosted, shared.encoded, None
             )
         except Exception:  # the other shards' batches must still be written
-            _log.exception("%s: internal error in an append", hosted)
+            _log.exception("%s: internal error in an append; this is a bug, so please report it", hosted)
             is_written = False
         if is_written:
             self._await_commit(hosted, shared.follows)
@@ -332,13 +332,20 @@ class Appender:
                 replay(record, offset, producer_id)
             except Exception:
                 # The record is in the log. Skip it, as loading would after a restart.
-                _log.exception("%s: the record at offset %d could not be replayed", hosted, offset)
+                _log.exception(
+                    "%s: the record at offset %d could not be replayed; this is a bug, so please report it",
+                    hosted,
+                    offset,
+                )
                 failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
         if outcome.replayed is not None:
             try:
                 outcome.replayed()
             except Exception:
-                _log.exception("%s: internal error in a callback after a replay", hosted)
+                _log.exception(
+                    "%s: internal error in a callback after a replay; this is a bug, so please report it",
+                    hosted,
+                )
                 failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
         return failed
 
@@ -352,7 +359,11 @@ def _replay_and_wait(
     try:
         failed = replay(base_offset)
     except Exception:  # later requests wait for `follows`
-        _log.exception("%s: the batch at offset %d could not be replayed", hosted, base_offset)
+        _log.exception(
+            "%s: the batch at offset %d could not be replayed; this is a bug, so please report it",
+            hosted,
+            base_offset,
+        )
         failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
     if failed:
         follows[place] = partial(_end_with, ended, failed)

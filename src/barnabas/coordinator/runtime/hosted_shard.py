@@ -126,7 +126,10 @@ class HostedShard(Generic[ShardT]):
             try:
                 follows(error)
             except Exception:  # the other requests still get their responses
-                _log.exception("%s: internal error in a callback after a commit", self)
+                _log.exception(
+                    "%s: internal error in a callback after a commit; this is a bug, so please report it",
+                    self,
+                )
 
     def close(self) -> None:
         """Cancel the shard's timers, release its memory, and fail pending requests with NOT_COORDINATOR."""

@@ -46,7 +46,12 @@ class InternalTopic:
                 # Clients keep retrying, so log each failure only once.
                 self._logged_failure = result.message
                 name = self._creation.name
-                _log.error("%s cannot be created: %s %s", name, result.error.name, result.message)
+                _log.error(
+                    "%s cannot be created: %s %s; check its replication factor and the live brokers",
+                    name,
+                    result.error.name,
+                    result.message,
+                )
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, result.message)
 
     def leader_of(self, number: int) -> int:

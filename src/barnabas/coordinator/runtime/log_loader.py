@@ -238,7 +238,11 @@ class LogLoader:
             raise  # the record is not corrupt, so the load is retried
         except Exception:
             # An internal error. Live replay also skips the record, so both reach the same state.
-            _log.exception("%s: the record at offset %d could not be replayed", self._log.name, record.offset)
+            _log.exception(
+                "%s: the record at offset %d could not be replayed; this is a bug, so please report it",
+                self._log.name,
+                record.offset,
+            )
         else:
             self.record_count += 1
 

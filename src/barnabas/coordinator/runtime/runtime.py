@@ -304,7 +304,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             self._fail_when_committed(hosted, error, failed)
             return
         except Exception:
-            _log.exception("%s: an operation failed", hosted)
+            _log.exception("%s: an operation failed; this is a bug, so please report it", hosted)
             failed(ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
 
@@ -313,7 +313,11 @@ class CoordinatorRuntime(Generic[ShardT]):
                 try:
                     outcome.appended(error)
                 except Exception:
-                    _log.exception("%s: internal error in a callback after an append", hosted)
+                    _log.exception(
+                        "%s: internal error in a callback after an append; this is a bug, so please report "
+                        "it",
+                        hosted,
+                    )
                     error = error or ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
             if error is not None:
                 failed(error)
@@ -434,12 +438,17 @@ class CoordinatorRuntime(Generic[ShardT]):
             hosted.close()
         except Exception:
             # An internal error must not affect the other shards.
-            _log.exception("%s: internal error while unloading", hosted)
+            _log.exception("%s: internal error while unloading; this is a bug, so please report it", hosted)
 
     def _discard(self, hosted: HostedShard[ShardT]) -> None:
         """Replace a shard that has replayed records which could not be written."""
         if hosted.state is _ACTIVE:
-            self._throttle.warning(_log, "%s is loaded again, because an append failed", hosted)
+            self._throttle.warning(
+                _log,
+                "%s is loaded again, because an append failed; if this recurs, check that partition's disk "
+                "and ISR",
+                hosted,
+            )
             self._reload(hosted)
 
     def _reload(self, hosted: HostedShard[ShardT]) -> None:
@@ -487,7 +496,10 @@ class CoordinatorRuntime(Generic[ShardT]):
                     error,
                 )
             else:
-                _log.exception("%s cannot be loaded, its groups have no coordinator", hosted)
+                _log.exception(
+                    "%s cannot be loaded, its groups have no coordinator; this is a bug, so please report it",
+                    hosted,
+                )
             if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:
                 hosted.partition.log.report_damage(f"its coordinator cannot be loaded: {error}")
             else:
@@ -520,7 +532,11 @@ class CoordinatorRuntime(Generic[ShardT]):
             hosted.shard.loaded(self._clock.wall_ms())
         except Exception:
             # Despite the internal error, committed state can still be read.
-            _log.exception("%s: internal error after loading; some timers may not be scheduled", hosted)
+            _log.exception(
+                "%s: internal error after loading; some timers may not be scheduled; this is a bug, so "
+                "please report it",
+                hosted,
+            )
 
     def _resume_loading(self, hosted: HostedShard[ShardT]) -> None:
         if hosted.state is ShardState.LOADING:

@@ -60,7 +60,12 @@ class StateLifecycle:
                 for result in (yield from self._initialize(group_id, choose, offsets, pauses=True)).values():
                     _raise_error(result)
             except ApiError as error:
-                _log.warning("share group %r: cannot initialize its state yet: %s", group_id, error)
+                _log.warning(
+                    "share group %r: cannot initialize its state yet: %s; if this lasts, check "
+                    "__share_group_state",
+                    group_id,
+                    error,
+                )
 
         if group_id not in self._busy:
             self._steps.run(run())

@@ -174,7 +174,9 @@ class MarkerWriter:
                     left.add(partition)
                     if not is_passing(error_code):
                         self._throttle.warning(
-                            _log, "%s-%d refuses the marker of producer %d, whose transaction stays open: %s",
+                            _log,
+                            "%s-%d refuses the marker of producer %d, whose transaction stays open: %s; "
+                            "if this lasts, check that partition's leader and ISR",
                             *partition, end.producer_id, error_code.name,
                         )  # fmt: skip
             waiting -= 1

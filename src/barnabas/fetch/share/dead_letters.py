@@ -145,7 +145,9 @@ class DeadLetterQueues:
                 share.queue_error = str(error)
             except Exception:
                 _log.exception(
-                    "internal error while archiving dead letters of share group %r", share.group_id
+                    "internal error while archiving dead letters of share group %r; this is a bug, so "
+                    "please report it",
+                    share.group_id,
                 )
                 share.queue_error = "internal error"
             turns.count -= 1
@@ -189,7 +191,9 @@ class DeadLetterQueues:
                 error = raised
             else:
                 _log.exception(
-                    "internal error while writing to a dead letter queue of share group %r", share.group_id
+                    "internal error while writing to a dead letter queue of share group %r; this is a bug, "
+                    "so please report it",
+                    share.group_id,
                 )
                 error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
             if is_passing(error.code) or (not config.is_strict and self._may_wait(share, topic)):

@@ -239,5 +239,9 @@ def _error_code(share: SharePartition, error: Exception) -> ErrorCode:
     if isinstance(error, OSError):
         _log.error("%s: cannot read batch headers: %s; check the disk", share.partition.log.name, error)
         return ErrorCode.KAFKA_STORAGE_ERROR
-    _log.error("internal error while reading for a share fetch of group %r", share.group_id, exc_info=error)
+    _log.error(
+        "internal error while reading for a share fetch of group %r; this is a bug, so please report it",
+        share.group_id,
+        exc_info=error,
+    )
     return ErrorCode.UNKNOWN_SERVER_ERROR

@@ -66,7 +66,10 @@ def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]
             except ApiError as error:
                 results += [(topic.name, error.code, error.message) for topic in some]
     except Exception:
-        _log.exception("internal error while creating the internal topics of a streams group")
+        _log.exception(
+            "internal error while creating the internal topics of a streams group; this is a bug, so please "
+            "report it"
+        )
         return
     finally:
         groups.streams_creations_running -= 1

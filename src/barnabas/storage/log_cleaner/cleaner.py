@@ -395,7 +395,12 @@ class LogCleaner:
         try:
             replacement = run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # an internal error: removing segments always aborts the run
-            log.error("internal error: cannot swap in the compacted segments: %s: %s", run.log.name, error)
+            log.error(
+                "internal error: cannot swap in the compacted segments: %s: %s; this is a bug, so please "
+                "report it",
+                run.log.name,
+                error,
+            )
             run.log.cleaning = None
             yield from self._off_loop(run.remove_files)
             return False
@@ -436,7 +441,7 @@ class LogCleaner:
             try:
                 run.log.end_cleaning()
             except ApiError as error:
-                log.error("%s", error)
+                log.error("%s; the next startup removes the files of the aborted compaction", error)
 
     def _uncleanable_by_directory(self) -> dict[str, tuple[int, int]]:
         counts = {directory.path: (0, 0) for directory in self._registry.directories}

@@ -304,7 +304,9 @@ class FutureLogs:
             _rename(log.directory, gone, old_path)
             self._assign(log, log.directory)
         except ApiError as error:
-            _log.error("%s cannot stay in %s: %s", move.key, log.directory.path, error)
+            _log.error(
+                "%s cannot stay in %s: %s; check that log directory", move.key, log.directory.path, error
+            )
         _log.warning("the move of %s failed: %s; check both log directories", move.key, why)
         self.resume_cleaning(move.key, None)
 
@@ -326,7 +328,9 @@ class FutureLogs:
                 except ApiError as error:
                     if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
                         raise
-                    _log.error("%s: a move cannot continue: %s", directory.path, error)
+                    _log.error(
+                        "%s: a move cannot continue: %s; check that log directory", directory.path, error
+                    )
 
     def _settle_in(self, directory: LogDirectory, assigned: Callable[[TopicPartition], str | None]) -> None:
         for name in directory.disk.list_dir(directory.path):
