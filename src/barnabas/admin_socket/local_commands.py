@@ -160,7 +160,7 @@ class LocalCommands:
     def _respond_error(self, connection: ClientConnection, name: str, error: Exception) -> None:
         self.failed += 1
         if not isinstance(error, ApiError | ValueError):
-            _log.exception("internal error in the command %s; this is a bug, so please report it", name)
+            _log.exception("internal error in the command %s; please report this", name)
         connection.respond([b'{"error":', _encoded(str(error) or type(error).__name__), b"}"])
 
 

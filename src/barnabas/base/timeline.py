@@ -237,6 +237,6 @@ def _log_step(wall_ms: int, step_ms: int) -> None:
     else:
         _log.warning(
             "the wall clock stepped back from %s to %s. Producers whose clocks are ahead of it by more than "
-            "message.timestamp.after.max.ms get INVALID_TIMESTAMP",
+            "message.timestamp.after.max.ms get INVALID_TIMESTAMP. Correct whichever clock is wrong",
             *times,
         )

@@ -201,7 +201,7 @@ class MetadataObserver:
             except MetadataError as error:
                 self._fail(str(error))
             except Exception as error:
-                _log.exception("internal error while applying metadata; this is a bug, so please report it")
+                _log.exception("internal error while applying metadata; please report this")
                 self._fail(f"the metadata could not be applied: {error!r}")
 
         self._channel.send(self._quorum.address, request, received, _WAIT_MS + self._timeout_ms)

@@ -482,7 +482,7 @@ class ReplicaFetcher:
         if str(error) != one.problem:
             one.problem = str(error)
             _log.error(
-                "%s cannot be replicated from broker %d: %s; if this lasts, check that broker's log",
+                "%s cannot be replicated from broker %d: %s; if this lasts, check both brokers' logs",
                 one.partition.log.name, self._leader_id, error,
                 exc_info=not isinstance(error, ApiError | OSError),
             )  # fmt: skip

@@ -106,9 +106,7 @@ class GroupStatuses:
                 diagnosis = diagnose(evidence)
             except Exception:  # one group must not cost the others their alerts
                 if not has_failed:
-                    _log.exception(
-                        "internal error in the check of group %r; this is a bug, so please report it", name
-                    )
+                    _log.exception("internal error in the check of group %r; please report this", name)
                 has_failed = True
                 continue
             if evidence.group is not None:

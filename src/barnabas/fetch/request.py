@@ -273,9 +273,7 @@ class PendingFetch:
                 note_records(context, outcome.records_bytes)
             write_response(context, session_id, partitions, results, self._failed, from_follower)
         except Exception:
-            _log.exception(
-                "internal error while responding to %s; this is a bug, so please report it", context
-            )
+            _log.exception("internal error while responding to %s; please report this", context)
             outcome.release()
             # The session may have recorded offsets that the client never receives.
             context.services.fetch_sessions.close(session_id)

@@ -222,7 +222,7 @@ class FetchService:
         """Respond with UNKNOWN_SERVER_ERROR for every partition, so that the client does not wait forever."""
         topics = sorted({request.topic for request in fetch.requests})[:10]
         _log.error(
-            "internal error while reading for a fetch of %s; this is a bug, so please report it", topics
+            "internal error while reading for a fetch of %s; please report this", topics
         )  # the event loop logs the rest
         release_records(fetch.results)
         fetch.results = [FetchPartitionResult(ErrorCode.UNKNOWN_SERVER_ERROR) for _ in fetch.requests]

@@ -179,7 +179,8 @@ class FetchVerifier:
             del self._reported[next(iter(self._reported))]
         self._reported[path, position] = None
         _log.error(
-            "%s is corrupt and not served from byte %d of %s on: %s; check it with barnabas doctor",
+            "%s is corrupt and not served from byte %d of %s on: %s; follow this partition's other "
+            "messages, or the repair guide",
             partition.log.name, position, path, corruption,
         )  # fmt: skip
 

@@ -234,9 +234,7 @@ class RequestContext:
     def _api_error(self, raised: Exception) -> ApiError:
         if isinstance(raised, ApiError):
             return raised
-        _log.error(
-            "internal error while handling %s; this is a bug, so please report it", self, exc_info=raised
-        )
+        _log.error("internal error while handling %s; please report this", self, exc_info=raised)
         return ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
 
     def hang_up(self, reason: str) -> None:
@@ -272,9 +270,7 @@ class RequestContext:
             parts = response.encode_parts(self.api_version, self.served.pack_header(self.correlation_id))
         except Exception:
             _release_slices(response)
-            _log.exception(
-                "internal error while encoding the response to %s; this is a bug, so please report it", self
-            )
+            _log.exception("internal error while encoding the response to %s; please report this", self)
             self.connection.close("the response could not be encoded")
             return
         self.respond_parts(parts)

@@ -247,7 +247,8 @@ class Acceptor:
         self.failures += 1
         self._throttle.warning(
             log,
-            "Cannot accept connections now: %s (ulimit -n is %d); raise that limit, or lower max.connections",
+            "Cannot accept connections now: %s (ulimit -n is %d); raise the limit that the error names, or "
+            "lower max.connections",
             os.strerror(error.errno or 0),
             descriptors.limit(),
         )

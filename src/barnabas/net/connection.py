@@ -345,7 +345,7 @@ class Connection:
         else:
             throttle.exception(
                 log,
-                "Closing connection %s: unexpected error in a request; this is a bug, so please report it",
+                "Closing connection %s: unexpected error in a request; please report this",
                 self.id,
             )
         self.close(str(error))
@@ -366,7 +366,7 @@ class Connection:
             self._handler.connection_closed(self)
         except Exception:
             self._loop.throttle.exception(
-                log, "Connection %s: connection_closed failed; this is a bug, so please report it", self.id
+                log, "Connection %s: connection_closed failed; please report this", self.id
             )
 
     def close_after_flush(self, reason: str) -> None:

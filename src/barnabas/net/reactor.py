@@ -500,7 +500,7 @@ class Reactor:
 
     def _connection_failed(self, connection: Connection) -> None:
         self.throttle.exception(
-            log, "Closing connection %s: unexpected error; this is a bug, so please report it", connection.id
+            log, "Closing connection %s: unexpected error; please report this", connection.id
         )
         connection.close("unexpected error")
 
@@ -508,9 +508,7 @@ class Reactor:
         try:
             callback()
         except Exception:
-            self.throttle.exception(
-                log, "A call of the event loop failed: %r; this is a bug, so please report it", callback
-            )
+            self.throttle.exception(log, "A call of the event loop failed: %r; please report this", callback)
 
     def _wake(self) -> None:
         # The lock keeps `run` from closing the descriptor, which another file could then reuse.

@@ -138,7 +138,9 @@ def _load(config: TlsConfig) -> tuple[ssl.SSLContext, KeyPem, list[Validity]]:
         return context, key, [Validity.of(certificate) for certificate in _certificates(key.text)]
     except ValueError as error:
         _log.warning(
-            "the certificate's expiry cannot be read, so it is not monitored: %s; check the key store", error
+            "the certificate's expiry cannot be read, so it is not monitored: %s; check the key store in "
+            "ssl.keystore.*",
+            error,
         )
         return context, key, []
 

@@ -68,7 +68,7 @@ class Job:
         except ClientError as error:
             self.reason = str(error)
         except Exception:
-            _log.exception("a redrive failed; this is a bug, so please report it")
+            _log.exception("a redrive failed; please report this")
             self.reason = "an internal error; the broker's log has the details"
         self.tally, self.in_flight, self.state = redrive.tally, redrive.in_flight, state
 

@@ -519,8 +519,9 @@ class HostedPartitions:
         found = self._log_manager.logs.get(TopicPartition(topic.name, number))
         if found is not None and found.topic_id is None and found.log_end_offset:
             logger.warning(
-                "%s has offsets but no topic id in partition.metadata; check it with barnabas doctor",
+                "%s has offsets but no topic id in partition.metadata; %s",
                 found.name,
+                "it gets the topic's id" if self.adopts_logs else "it is kept as a -stray directory",
             )
             if not self.adopts_logs:
                 self._log_manager.set_aside(topic.name, number)

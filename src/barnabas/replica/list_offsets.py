@@ -102,7 +102,7 @@ class OffsetsByTime:
         try:
             results = yield from self._find(params, requests, owner, tries)
         except Exception:
-            _log.exception("internal error while looking up offsets; this is a bug, so please report it")
+            _log.exception("internal error while looking up offsets; please report this")
             results = [ListOffsetsResult(error_code=ErrorCode.UNKNOWN_SERVER_ERROR)] * len(requests)
         if not is_gone(owner):
             with closing_on_error(owner):

@@ -80,7 +80,8 @@ class NewHistory:
         else:
             _log.warning(
                 "some groups or transactions of the backup are offline, so the next startup will again "
-                "remove all group members and expire all transactional ids"
+                "remove all group members and expire all transactional ids; bring the partitions of "
+                "__consumer_offsets and __transaction_state online, and restart before clients resume"
             )
         _log.info(
             "restored from the backup of %s: leader epochs continue at %d, group members must rejoin, "

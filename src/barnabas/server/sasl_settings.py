@@ -124,7 +124,12 @@ class MechanismSettings:
             module = parse_jaas(str(text))
             if module.name != _MODULES[self.mechanism.partition("-")[0]] and module.options:
                 _log.warning(
-                    "listener %s: %s ignores another mechanism's %s", self.listener, self.mechanism, key
+                    "listener %s: %s ignores another mechanism's %s; give it its own login module in "
+                    "%ssasl.jaas.config",
+                    self.listener,
+                    self.mechanism,
+                    key,
+                    self.prefix,
                 )
             return [module]
         if not location:

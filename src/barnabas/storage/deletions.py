@@ -103,7 +103,11 @@ class PendingDeletions:
     def _on_unlinked(self, errors: list[tuple[str, OSError]]) -> None:
         self._busy = False
         for path, error in errors:
-            log.warning("%s was not deleted: %s; check its permissions and its disk", path, error)
+            log.warning(
+                "%s was not deleted: %s; check its permissions, its disk, and what else writes there",
+                path,
+                error,
+            )
             if error.errno != errno.ENOTEMPTY:  # a file was created there meanwhile
                 self.on_error(path, error)
         if not self._in_run:  # otherwise the loop in `run` continues

@@ -58,7 +58,7 @@ def log_to_stderr(formatter: PriorityFormatter, level: int) -> None:
     logging.basicConfig(level=level, handlers=[handler])
     if is_journal():
         sys.excepthook = lambda *error: logging.root.critical(
-            "internal error; this is a bug, so please report it", exc_info=error
+            "internal error; please report this", exc_info=error
         )
         threading.excepthook = _log_thread_crash
 
@@ -67,5 +67,5 @@ def _log_thread_crash(crash: threading.ExceptHookArgs) -> None:
     if crash.exc_type is not SystemExit:
         name = crash.thread.name if crash.thread else "unknown"
         logging.root.critical(
-            "internal error in thread %s; this is a bug, so please report it", name, exc_info=crash.exc_value
+            "internal error in thread %s; please report this", name, exc_info=crash.exc_value
         )

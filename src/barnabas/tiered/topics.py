@@ -46,8 +46,8 @@ class TieredTopics:
             return set(map(uuid_from_text, read_lines(self._disk, path) or ()))
         except (CheckpointError, ValueError) as error:
             _log.warning(
-                "%s is corrupt; objects of deleted topics may stay in the store: %s; check the store for "
-                "prefixes of topics that no longer exist",
+                "%s is corrupt; objects of deleted topics may stay in the store: %s; they only take space "
+                "there",
                 path,
                 error,
             )
@@ -87,7 +87,7 @@ class TieredTopics:
             if self.error is None:
                 _log.error(
                     "tiered storage is unavailable and will be retried: %s; check the store at "
-                    "remote.log.storage.url",
+                    "remote.log.storage.url, or the file that the error names",
                     error,
                 )
             self.error = str(error)

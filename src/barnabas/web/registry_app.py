@@ -225,7 +225,7 @@ def _as_registry_error(error: Exception) -> RegistryError:
         )
     if isinstance(error, ClientError):
         return RegistryError(Code.STORE, f"Error in the backend data store: {error}")
-    _log.error("internal error in the schema registry; this is a bug, so please report it", exc_info=error)
+    _log.error("internal error in the schema registry; please report this", exc_info=error)
     return RegistryError(Code.INTERNAL, "Internal error; see the broker's log")
 
 

@@ -184,8 +184,8 @@ class GroupCoordinator:
             except Exception:
                 # A bug in one shard must not keep the change from the others.
                 _log.exception(
-                    "__consumer_offsets-%d: internal error while applying a metadata change; this is a bug, "
-                    "so please report it",
+                    "__consumer_offsets-%d: internal error while applying a metadata change; please report "
+                    "this",
                     shard.partition,
                 )
 

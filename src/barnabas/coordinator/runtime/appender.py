@@ -116,7 +116,7 @@ class Appender:
                 if size_bytes > bytes_max and outcome.is_atomic:
                     break
         except ValueError:
-            _log.exception("%s: cannot encode a record; this is a bug, so please report it", hosted)
+            _log.exception("%s: cannot encode a record; please report this", hosted)
             ended(ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
         refusal = None
@@ -233,7 +233,7 @@ class Appender:
                 hosted, shared.encoded, None
             )
         except Exception:  # the other shards' batches must still be written
-            _log.exception("%s: internal error in an append; this is a bug, so please report it", hosted)
+            _log.exception("%s: internal error in an append; please report this", hosted)
             is_written = False
         if is_written:
             self._await_commit(hosted, shared.follows)
@@ -333,7 +333,7 @@ class Appender:
             except Exception:
                 # The record is in the log. Skip it, as loading would after a restart.
                 _log.exception(
-                    "%s: the record at offset %d could not be replayed; this is a bug, so please report it",
+                    "%s: the record at offset %d could not be replayed; please report this",
                     hosted,
                     offset,
                 )
@@ -343,7 +343,7 @@ class Appender:
                 outcome.replayed()
             except Exception:
                 _log.exception(
-                    "%s: internal error in a callback after a replay; this is a bug, so please report it",
+                    "%s: internal error in a callback after a replay; please report this",
                     hosted,
                 )
                 failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
@@ -360,7 +360,7 @@ def _replay_and_wait(
         failed = replay(base_offset)
     except Exception:  # later requests wait for `follows`
         _log.exception(
-            "%s: the batch at offset %d could not be replayed; this is a bug, so please report it",
+            "%s: the batch at offset %d could not be replayed; please report this",
             hosted,
             base_offset,
         )

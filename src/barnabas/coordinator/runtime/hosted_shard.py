@@ -127,7 +127,7 @@ class HostedShard(Generic[ShardT]):
                 follows(error)
             except Exception:  # the other requests still get their responses
                 _log.exception(
-                    "%s: internal error in a callback after a commit; this is a bug, so please report it",
+                    "%s: internal error in a callback after a commit; please report this",
                     self,
                 )
 

@@ -239,7 +239,7 @@ class LogLoader:
         except Exception:
             # An internal error. Live replay also skips the record, so both reach the same state.
             _log.exception(
-                "%s: the record at offset %d could not be replayed; this is a bug, so please report it",
+                "%s: the record at offset %d could not be replayed; please report this",
                 self._log.name,
                 record.offset,
             )

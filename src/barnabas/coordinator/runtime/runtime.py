@@ -304,7 +304,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             self._fail_when_committed(hosted, error, failed)
             return
         except Exception:
-            _log.exception("%s: an operation failed; this is a bug, so please report it", hosted)
+            _log.exception("%s: an operation failed; please report this", hosted)
             failed(ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
 
@@ -314,8 +314,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                     outcome.appended(error)
                 except Exception:
                     _log.exception(
-                        "%s: internal error in a callback after an append; this is a bug, so please report "
-                        "it",
+                        "%s: internal error in a callback after an append; please report this",
                         hosted,
                     )
                     error = error or ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
@@ -438,7 +437,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             hosted.close()
         except Exception:
             # An internal error must not affect the other shards.
-            _log.exception("%s: internal error while unloading; this is a bug, so please report it", hosted)
+            _log.exception("%s: internal error while unloading; please report this", hosted)
 
     def _discard(self, hosted: HostedShard[ShardT]) -> None:
         """Replace a shard that has replayed records which could not be written."""
@@ -497,7 +496,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                 )
             else:
                 _log.exception(
-                    "%s cannot be loaded, its groups have no coordinator; this is a bug, so please report it",
+                    "%s cannot be loaded, its groups have no coordinator; please report this",
                     hosted,
                 )
             if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:
@@ -533,8 +532,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         except Exception:
             # Despite the internal error, committed state can still be read.
             _log.exception(
-                "%s: internal error after loading; some timers may not be scheduled; this is a bug, so "
-                "please report it",
+                "%s: internal error after loading; some timers may not be scheduled; please report this",
                 hosted,
             )
 

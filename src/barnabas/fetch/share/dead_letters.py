@@ -145,8 +145,7 @@ class DeadLetterQueues:
                 share.queue_error = str(error)
             except Exception:
                 _log.exception(
-                    "internal error while archiving dead letters of share group %r; this is a bug, so "
-                    "please report it",
+                    "internal error while archiving dead letters of share group %r; please report this",
                     share.group_id,
                 )
                 share.queue_error = "internal error"
@@ -191,8 +190,8 @@ class DeadLetterQueues:
                 error = raised
             else:
                 _log.exception(
-                    "internal error while writing to a dead letter queue of share group %r; this is a bug, "
-                    "so please report it",
+                    "internal error while writing to a dead letter queue of share group %r; please report "
+                    "this",
                     share.group_id,
                 )
                 error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)

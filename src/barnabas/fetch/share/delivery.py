@@ -240,7 +240,7 @@ def _error_code(share: SharePartition, error: Exception) -> ErrorCode:
         _log.error("%s: cannot read batch headers: %s; check the disk", share.partition.log.name, error)
         return ErrorCode.KAFKA_STORAGE_ERROR
     _log.error(
-        "internal error while reading for a share fetch of group %r; this is a bug, so please report it",
+        "internal error while reading for a share fetch of group %r; please report this",
         share.group_id,
         exc_info=error,
     )

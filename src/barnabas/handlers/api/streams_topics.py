@@ -67,8 +67,7 @@ def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]
                 results += [(topic.name, error.code, error.message) for topic in some]
     except Exception:
         _log.exception(
-            "internal error while creating the internal topics of a streams group; this is a bug, so please "
-            "report it"
+            "internal error while creating the internal topics of a streams group; please report this"
         )
         return
     finally:

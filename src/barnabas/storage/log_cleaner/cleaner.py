@@ -396,8 +396,7 @@ class LogCleaner:
             replacement = run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # an internal error: removing segments always aborts the run
             log.error(
-                "internal error: cannot swap in the compacted segments: %s: %s; this is a bug, so please "
-                "report it",
+                "internal error: cannot swap in the compacted segments: %s: %s; please report this",
                 run.log.name,
                 error,
             )

@@ -128,7 +128,7 @@ class LogRepair:
         except (ApiError, OSError) as error:
             log.warning("the repair of %s failed, and is tried again: %s", key, error)
         except Exception:
-            log.exception("internal error in the repair of %s; this is a bug, so please report it", key)
+            log.exception("internal error in the repair of %s; please report this", key)
         condition.is_busy, condition.due_ms = False, self._now_ms() + condition.pause_ms
         self._call_later(condition.pause_ms, self._begin_due)
         self._call_soon(self._begin_due)
