@@ -91,6 +91,7 @@ class History:
         forgotten: retries of timed-out batches that a restarted Apache Kafka broker refused.
         stopped_writers: the producers that such a refusal stopped, which fail all their pending records.
         sent: in order, every batch of the producers that put new records under sequences that they have used.
+        reported_offsets: index in `sent` -> the base offset in its response, or -1 for a refused sequence.
         as_retries: after `check`, the sent records that Apache Kafka acknowledges without appending them.
         mistaken: those of them that were acknowledged and are not stored.
         excused: after `check`, the duplicates that Apache Kafka would have stored too.
@@ -106,6 +107,7 @@ class History:
     refusals: set = field(default_factory=set)
     forgotten: set = field(default_factory=set)
     sent: list = field(default_factory=list)
+    reported_offsets: dict = field(default_factory=dict)
     as_retries: set = field(default_factory=set)
     mistaken: set = field(default_factory=set)
     excused: set = field(default_factory=set)
@@ -157,18 +159,20 @@ class History:
         """Yield the sent records, at the offsets that Kafka reports, whose batch it takes for a retry.
 
         Kafka compares the epoch and the first and last sequence with those of the producer's last five
-        batches, and not the records. A batch counts as stored from when it was first sent.
+        batches, and not the records. A batch counts as stored from its first send that can have stored it,
+        which excludes one that was refused, or appended at another offset by a deposed leader.
         """
-        first_sent, values = {}, defaultdict(list)
+        sends, values = defaultdict(list), defaultdict(list)
         for number, one in enumerate(self.sent):
-            first_sent.setdefault(one, number)
+            sends[one].append(number)
         for (partition, _, value), batch in sorted(batch_of.items()):
             header = batch.producer_id, batch.producer_epoch, batch.base_sequence
             values[partition, *header, batch.base_offset].append(value)
         stored = defaultdict(list)
         for (*header, offset), found in values.items():
-            if (one := Sent(*header, (*found,))) in first_sent:
-                stored[one.partition, one.producer_id].append((first_sent[one], offset, one))
+            one = Sent(*header, (*found,))
+            if storing := [n for n in sends[one] if self.reported_offsets.get(n, offset) == offset]:
+                stored[one.partition, one.producer_id].append((storing[0], offset, one))
         for number, one in enumerate(self.sent):
             own = stored[one.partition, one.producer_id]
             earlier = (found for found in reversed(own) if found[0] < number)

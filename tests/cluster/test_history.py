@@ -235,3 +235,16 @@ def test_a_lost_record_is_excused_only_if_kafka_takes_its_batch_for_a_retry(stor
     with nullcontext() if is_excused else pytest.raises(ViolationError, match="acknowledged but lost"):
         history.check(logs, None)
     assert history.mistaken == ({record} if is_excused else set())
+
+
+@pytest.mark.parametrize("reported", [-1, 99], ids=["refused", "appended elsewhere"])
+@pytest.mark.parametrize(
+    ("sequence", "is_excused"), [(2, True), (12, False)], ids=["fifth", "not yet stored"]
+)
+def test_a_send_that_did_not_store_its_batch_is_none_of_the_last_five(reported, sequence, is_excused):
+    record, batches = (0, sequence, b"plain:90"), [*SEVEN, (PRODUCER, 0, sequence, [90, 91]), SEVEN[-1]]
+    history = History(acknowledged={record}, sent=sent(batches), reported_offsets={6: reported})
+    logs = {name: [b""] for name in CHECKED} | {CHECKED[0]: [log_of(SEVEN)]}
+    with nullcontext() if is_excused else pytest.raises(ViolationError, match="acknowledged but lost"):
+        history.check(logs, None)
+    assert history.mistaken == ({record} if is_excused else set())

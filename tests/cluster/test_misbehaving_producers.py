@@ -5,6 +5,7 @@ The exception is a batch that Apache Kafka takes for a retry too; `History` know
 
 import random
 import time
+from collections import defaultdict
 from contextlib import ExitStack
 from functools import partial
 from itertools import count
@@ -34,6 +35,7 @@ class Producer:
         self.chance, self.history, self.partition, self.producer_id = chance, history, partition, producer_id
         self.epoch, self.sequence = 0, chance.choice([0, 0, 50, SEQUENCES - 20])
         self.sent, self.last_offset, self._writers = [], -1, count()
+        self._in_flight = defaultdict(list)
 
     def batches(self, number):
         """Return the next batches, made without waiting for a response."""
@@ -55,6 +57,7 @@ class Producer:
                 other = max(0, epoch + self.chance.choice([-1, -1, 1, 2]))
                 one = self._fresh(other, self.chance.choice([0, sequence, earlier.base_sequence]), size)
             self.sent.append(one)
+            self._in_flight[one].append(len(self.history.sent))
             self.history.sent.append(one)
             yield one
 
@@ -64,7 +67,9 @@ class Producer:
         return Sent(self.partition, self.producer_id, epoch, sequence % SEQUENCES, values)
 
     def received(self, one, response):
-        found = response and requests.result(response)
+        found, number = response and requests.result(response), self._in_flight[one].pop(0)
+        if found and (found.base_offset >= 0 or found.error_code in REFUSED):
+            self.history.reported_offsets[number] = found.base_offset
         if found and found.error_code in TAKEN_FOR_SUCCESS:
             for offset, value in enumerate(one.values, found.base_offset):
                 self.history.acknowledged.add((self.partition, None if found.error_code else offset, value))
