@@ -220,12 +220,13 @@ def test_the_topic_page_shows_readers_alters_the_topic_and_finds_a_record(page, 
     expect(page.locator("#searched")).to_have_text("Read 12 records, of which 1 matched.")
 
 
-def test_a_long_search_goes_on_by_itself_can_be_stopped_and_fits_a_phone(page, broker):
+def test_a_long_search_goes_on_by_itself_can_be_stopped_and_fits_a_phone(page, broker, slow):
     # Records with a format are all decoded, and the partitions share the time of the first step. So this
     # search takes several steps on any machine.
+    batches = 75 if slow else 15
     with Wire(broker.port, TIMEOUT_S) as wire:
         wire.make_topic("counts", 11)
-        for values in ([(777).to_bytes(8)], *[[bytes(8)] * 20_000] * 15, [(1777).to_bytes(8)]):
+        for values in ([(777).to_bytes(8)], *[[bytes(8)] * 20_000] * batches, [(1777).to_bytes(8)]):
             assert wire.produce_values("counts", values) == 0
         assert {wire.produce_values("counts", [bytes(8)], number) for number in range(1, 11)} == {0}
     held = []
@@ -239,7 +240,8 @@ def test_a_long_search_goes_on_by_itself_can_be_stopped_and_fits_a_phone(page, b
     assert len(held) == 1
     page.unroute_all(behavior="ignoreErrors")
     page.get_by_role("link", name="Continue the search").click()
-    expect(page.locator("#searched")).to_have_text("Read 300,012 records, of which 2 matched.")
+    total = "1,500,012" if slow else "300,012"
+    expect(page.locator("#searched")).to_have_text(f"Read {total} records, of which 2 matched.")
     expect(column(page, "Records", 5)).to_have_text(["1777", "777"])
     audit(page, "search-done")
     page.set_viewport_size({"width": 375, "height": 700})

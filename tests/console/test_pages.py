@@ -196,14 +196,15 @@ def words(text):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("position", ["earliest", "latest"])
-def test_a_search_that_is_cut_short_says_so_although_it_has_matches(broker, monkeypatch, position):
+def test_a_search_that_is_cut_short_says_so_although_it_has_matches(broker, monkeypatch, position, slow):
     topic = f"cut-{position}"
     with Wire(broker.port, 60) as wire:
         wire.make_topic(topic)
         for values in ([b"v1"], *[[b""] * 100] * 40, [b"v2"]):
             assert wire.produce_values(topic, values) == 0
     monkeypatch.setattr(records, "STEP_S", 0.5)
-    monkeypatch.setattr(record_search, "time", SimpleNamespace(monotonic=itertools.count(0, 0.01).__next__))
+    ticks = itertools.count(0, 0.1 if slow else 0.01)
+    monkeypatch.setattr(record_search, "time", SimpleNamespace(monotonic=ticks.__next__))
     monkeypatch.setattr(records, "TIMEOUT_S", 10**9)
     monkeypatch.setattr(schemas, "_state", lambda _: State())
     query, shown = {"topic": topic, "position": position, "value": "v"}, []
