@@ -65,6 +65,7 @@ def check_calls(function, released):
         "464e570d",
         "00d2e60e",
         "28bbe3d8",
+        "3f1bd813",
     ],
 )
 def test_released_names_resolve_and_take_their_arguments(release):
