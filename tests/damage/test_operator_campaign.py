@@ -6,12 +6,22 @@ with the brokers' messages and each command's output.
 
 import pytest
 
-from tests.damage.campaign.runs import run_seed
+from tests.damage.campaign.runs import run_seed, runs_kafka
 from tests.support.efforts import seeds
+
+
+def _marked(case):
+    """Add the marks of a test with Apache Kafka to the seeds that run it."""
+    if isinstance(case, int):
+        case = pytest.param(case)
+    (seed,) = case.values
+    if not runs_kafka(seed):
+        return case
+    return pytest.param(seed, marks=[*case.marks, pytest.mark.java, pytest.mark.interop])
 
 
 @pytest.mark.repeats(cases=1)
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(6, 300, 3000))
+@pytest.mark.parametrize("seed", [_marked(case) for case in seeds(6, 300, 3000)])
 def test_an_operator_who_follows_the_advice_loses_no_intact_record(seed, tmp_path):
     run_seed(seed, tmp_path)

@@ -1,5 +1,7 @@
 """Everyday accidents. Each changes a partition's directory, of a stopped broker or in a backup."""
 
+import shutil
+
 INDEXES = (".index", ".timeindex", ".txnindex")
 
 
@@ -69,6 +71,27 @@ def move_back(folder, elsewhere):
         path.replace(folder / path.name)
     elsewhere.rmdir()
     return "moved them back"
+
+
+def remove_directory(folder):
+    shutil.rmtree(folder)
+    return "removed the directory"
+
+
+def remove_files(folder, chance):
+    """`rm orders-0/*` leaves the hidden files, and `find -delete` does not."""
+    spares_hidden = chance.random() < 0.5
+    for path in folder.iterdir():
+        if not (spares_hidden and path.name.startswith(".")):
+            path.unlink()
+    return "removed the files, except the hidden ones" if spares_hidden else "removed all files"
+
+
+def put_older_copy(folder, copy):
+    if folder.exists():
+        shutil.rmtree(folder)
+    shutil.copytree(copy, folder)
+    return "put the backup's directory in its place"
 
 
 def has_segments(folder):

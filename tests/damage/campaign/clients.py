@@ -1,5 +1,7 @@
 """The producers and consumers of the campaign's topic."""
 
+from typing import NamedTuple
+
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.cluster import topic_request
@@ -10,23 +12,36 @@ from tests.damage.campaign.site import DAY_MS, TOPIC
 EARLIEST, LATEST = -2, -1
 
 
+class Purge(NamedTuple):
+    """An acknowledged DeleteRecords."""
+
+    offset: int
+    time_ms: int
+
+
+def fate_of(record):
+    return record.value.split()[0].decode() if record.value else "plain"
+
+
 class Clients:
     """Writes records whose values are unique, and begin with what should become of them.
 
     Attributes:
         features: any of "compacted", "transactional" and "tiered".
         written: every record that a broker has appended.
+        history: the same in the order of writing, which offsets do not show once they are used again.
         markers: by transactional record, the offset of its marker.
     """
 
     def __init__(self, site, chance, features):
         self._site, self._chance, self.features = site, chance, features
         self.written, self.markers = set(), {}
+        self.history, self.purges, self.retention_ms = [], [], 7 * DAY_MS
         self._topic_id = None
 
     def create(self, **configs):
         configs |= {"internal_segment_bytes": "700", "index_interval_bytes": "150"}
-        configs["retention_ms"] = str(7 * DAY_MS)
+        configs["retention_ms"] = str(self.retention_ms)
         if self._chance.random() < 0.5:
             configs["flush_messages"] = "1"
         if "compacted" in self.features:
@@ -42,6 +57,8 @@ class Clients:
     def configure(self, key, value):
         response = self._site.ask(min(self._site.brokers), requests.set_config(2, TOPIC, key, str(value)))
         assert not response.responses[0].error_code, response
+        if key == "retention.ms":
+            self.retention_ms = value
 
     def leader(self, topic=TOPIC):
         return self._site.image.partition(topic, 0).leader
@@ -57,7 +74,7 @@ class Clients:
 
     # Writing
 
-    def produce(self, fate="plain", *, acks=-1, transactional_id=None, **fields):
+    def produce(self, fate="plain", **options):
         """Write one batch, and return its records."""
         key = b"key %d" % self._chance.randrange(16)
         values = [
@@ -65,14 +82,42 @@ class Clients:
         ]
         if "compacted" in self.features and fate == "plain" and self._chance.random() < 0.15:
             values = [None]
+        return self._append(key, values, **options)
+
+    def put(self, key, **options):
+        self._append(key, [b"plain %d" % len(self.written)], **options)
+
+    def delete(self, key):
+        self._append(key, [None])
+
+    def _append(self, key, values, *, acks=-1, transactional_id=None, send=None, **fields):
+        """`send` takes the batch to another broker than the site's, and returns the partition's response."""
         batch = build_batch(values, key=key, timestamp=self._site.clock.wall_ms(), **fields)
-        request = requests.produce(
-            self._topic_id, 0, batch, acks=acks, timeout_ms=5000, transactional_id=transactional_id
-        )
-        base = self._call(request).base_offset
-        records = [Record(base + n, key, value) for n, value in enumerate(values)]
+        if send is None:
+            request = requests.produce(
+                self._topic_id, 0, batch, acks=acks, timeout_ms=5000, transactional_id=transactional_id
+            )
+            result = self._call(request)
+        else:
+            result = send(batch)
+            assert not result.error_code, result
+        records = [Record(result.base_offset + n, key, value) for n, value in enumerate(values)]
         self.written.update(records)
+        self.history += records
         return records
+
+    def purge(self, offset):
+        assert self._call(requests.delete_records(TOPIC, offset)).low_watermark >= offset
+        self.purges.append(Purge(offset, self._site.clock.wall_ms()))
+
+    def tombstones(self, undone=frozenset()):
+        """Return, by key, the tombstones that are their key's newest committed record outside `undone`."""
+        newest = {
+            record.key: record
+            for record in self.history
+            if record not in undone and fate_of(record) in ("plain", "committed")
+        }
+        return {key: record for key, record in newest.items() if record.value is None}
 
     def write(self, batches):
         while batches > 0:

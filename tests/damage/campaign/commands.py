@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.damage.campaign.ledger import COPY, NO_END
+from tests.damage.campaign.ledger import NO_END
 from tests.damage.campaign.segments import batches_in, corrupt_bytes, digests, records_in
 from tests.damage.campaign.site import PARTITION
 
@@ -13,17 +13,25 @@ REFUSED = 2
 
 
 class Backup(NamedTuple):
-    """A copy of a broker's directory, with what its partition had before any accident."""
+    """A copy of a broker's directory, with what its partition had before any accident.
+
+    Attributes:
+        written: how many records the clients had written.
+    """
 
     folder: Path
     records: set
     start: int
     end: int
+    written: int
 
 
 class Outcome(NamedTuple):
+    """`findings` has the kinds of the doctor findings."""
+
     exit_code: int
     text: str
+    findings: frozenset = frozenset()
 
 
 class Commands:
@@ -41,12 +49,16 @@ class Commands:
     def _run(self, node_id, *words):
         site = self._site
         site.stop(node_id)
+        self._ledger.check_store()
+        objects = digests(site.store)
         result = site.command(*words, "--output", "json")
+        assert digests(site.store) == objects, "a command has changed the store"
         lines = [json.loads(line) for line in result.stdout.splitlines()] if words[0] == "doctor" else []
         site.story += [f"  {_summary(line)}" for line in lines if PARTITION in str(line.get("file"))]
         site.story += [f"  {line}" for line in result.stderr.splitlines()]
         self.called_sound.discard(node_id)
         self._ledger.in_neither_tier.discard(node_id)
+        self._ledger.below_start.discard(node_id)
         if result.exit_code == 0:
             self.called_sound.add(node_id)
         self._ledger.check_backups()
@@ -65,7 +77,8 @@ class Commands:
         done = [line["done"] for line in lines if line["kind"] == "repair"]
         text = "\n".join([result.stderr, *done])
         for source in re.findall(r"(.*): its records from offset \d+ on cannot be taken", result.stderr):
-            self._ledger.refused |= records_in(site.store if "remote tier" in source else copy)
+            if "remote tier" not in source:
+                self._ledger.refused |= records_in(copy)
         if result.exit_code == REFUSED or not {"--repair", "--restore"}.intersection(options):
             assert digests(log) == files, "a check or a refusal has changed the log"
         elif backup is not None:
@@ -73,17 +86,18 @@ class Commands:
             assert int(claim[2]) + 1 == backup.end, f"the backup ended at {backup.end}: {claim[0]}"
             kept = set().union(*map(records_in, site.data(1).glob(f"{PARTITION}.*-stray")))
             assert before <= kept, "the replaced log is not kept"
-            self._restored(backup, int(claim[1]))
+            self._restored(backup, int(claim[1]), is_whole_broker=False)
         else:
             self._announce(node_id, lines, may_drop="drop-batches" in options)
             if "--remote-url" in options:  # records that the tier has put back may lack their marker
                 self._ledger.announce(node_id, (), hidden=sum(map(int, re.findall(r"may hide (\d+)", text))))
-            self._check_taken(log, copy, text)
+            self._check_taken(log, copy, text, is_trusted="--trust-copy" in options)
             if copy is not None and not any(_refuses(line, copy) for line in lines):
-                self._ledger.held[COPY] |= self._ledger.intact(copy)
+                self._ledger.named(copy)
         if result.exit_code == 0 and not any(_is_torn_end(line) for line in lines):
             assert not corrupt_bytes(log), "the exit code is 0, but a segment is corrupt"
-        return Outcome(result.exit_code, text)
+        findings = frozenset(line["what"] for line in lines if line["kind"] == "finding")
+        return Outcome(result.exit_code, text, findings)
 
     def restore(self, backup):
         data = self._site.data(1)
@@ -93,17 +107,17 @@ class Commands:
         if result.exit_code == 0:
             (replaced,) = json.loads(result.stdout)["replaced"]
             assert before <= records_in(Path(replaced) / PARTITION), "the replaced log is not kept"
-            self._restored(backup, backup.start)
+            self._restored(backup, backup.start, is_whole_broker=True)
         else:
             assert records_in(self._site.log(1)) == before, "a failed restore has changed the log"
         return Outcome(result.exit_code, result.stderr)
 
-    def _restored(self, backup, start):
+    def _restored(self, backup, start, *, is_whole_broker):
         lacking = {
             one.offset for one in backup.records - records_in(self._site.log(1)) if one.offset >= start
         }
         assert not lacking, f"the restored log lacks the offsets {sorted(lacking)}"
-        self._ledger.restored(backup.records, start, backup.end)
+        self._ledger.restored(backup, start, is_whole_broker=is_whole_broker)
         self.has_put_back = True
 
     def _announce(self, node_id, lines, *, may_drop):
@@ -119,7 +133,7 @@ class Commands:
                 hidden, exposed = loss.get("hidden_records", 0), loss.get("exposed_records", 0)
                 self._ledger.announce(node_id, _offsets(loss), hidden=hidden, exposed=exposed)
 
-    def _check_taken(self, log, copy, text):
+    def _check_taken(self, log, copy, text, *, is_trusted):
         claims = re.findall(r"offsets (\d+) to (\d+) taken from the copy(?: \(records: (\d+)\))?", text)
         for first, last, count in claims:
             claimed = range(int(first), int(last) + 1)
@@ -131,6 +145,8 @@ class Commands:
             if copy is not None:
                 lacking = {one.offset for one in records_in(copy) - records if one.offset in claimed}
                 assert not lacking, f"it claims to have taken {claimed}, without {sorted(lacking)}"
+            if is_trusted:
+                self._ledger.trusted(claimed)
             self.has_put_back = True
 
 

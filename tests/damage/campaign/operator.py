@@ -7,11 +7,16 @@ import re
 import shlex
 import shutil
 
+from barnabas.server.broker import StartError
 from tests.damage.campaign.commands import REFUSED
 from tests.damage.campaign.site import PARTITION
 
 ROUNDS_MAX = 8
 LOSSLESS, DROP = ("--repair", "lossless"), ("--repair", "drop-batches", "--partition", PARTITION)
+
+
+def _offers_trust(outcome):
+    return "cannot be taken" in outcome.text and "--trust-copy" in outcome.text
 
 
 class Operator:
@@ -37,6 +42,7 @@ class Operator:
         """Start the brokers and follow the advice, until no replica is damaged."""
         site = self._site
         for _ in range(ROUNDS_MAX):
+            self._start_brokers()
             site.settle()
             damaged = [one for one in site.replicas if site.is_damaged(one)]
             if site.is_standalone:
@@ -49,9 +55,32 @@ class Operator:
             self._follow(self._chance.choice(advised or damaged))
         raise AssertionError(f"the advice has not helped in {ROUNDS_MAX} rounds")
 
+    def _start_brokers(self):
+        """A broker that has lost its replica's files refuses to start before the other replicas."""
+        site, refusing = self._site, []
+        for node_id in sorted({1, 2, 3} - set(site.brokers)):
+            try:
+                site.start(node_id)
+            except StartError as error:
+                site.story.append(f"broker {node_id} refuses to start: {error}")
+                if "start the other replicas first" not in str(error):
+                    raise
+                refusing.append(node_id)
+        for node_id in refusing:
+            site.run_for(2000)
+            site.start(node_id)
+
     def _follow_warning(self):
         """Deal with a loss that leaves the log online. Return whether there was one."""
         site, ledger = self._site, self._ledger
+        if ledger.is_stuck:
+            site.story.append("$ barnabas cluster recover --execute")
+            site.recover()
+            ledger.is_stuck = False
+            return True
+        for node_id in sorted(ledger.below_start):
+            self._doctor(node_id, *LOSSLESS, *self._remote_url)
+            return True
         for node_id in sorted(ledger.in_neither_tier):
             self._is_tier_in_doubt = True
             if not (self._backup and self._is_new("tier", node_id) and self._use_backup(node_id)):
@@ -75,7 +104,8 @@ class Operator:
         outcome = self._commands.doctor(node_id, *options, **keywords)
         is_refused = outcome.exit_code == REFUSED
         if is_refused and "repeat this command with --remote-url" in outcome.text:
-            return self._doctor(node_id, *options, *self._remote_url)
+            assert "--remote-url" not in options, f"it asks for an option that it has: {outcome.text}"
+            return self._doctor(node_id, *options, *self._remote_url, **keywords)
         if is_refused and (
             named := re.search(r"without --remote-url, and with (--offsets .*)", outcome.text)
         ):
@@ -115,7 +145,7 @@ class Operator:
     def _repair(self, node_id):
         if self._backup and self._chance.random() < 0.6 and self._is_new("backup", node_id):
             self._use_backup(node_id)
-        elif self._commands.doctor(node_id, *LOSSLESS).exit_code and self._site.is_standalone:
+        elif self._doctor(node_id, *LOSSLESS).exit_code and self._site.is_standalone:
             self._deal_with_findings()
 
     def _deal_with_findings(self):
@@ -133,7 +163,7 @@ class Operator:
         if self._site.is_standalone and way == "broker" and commands.restore(self._backup).exit_code == 0:
             return True
         if self._site.is_standalone and way == "partition":
-            outcome = commands.doctor(1, "--restore", copy, backup=self._backup)
+            outcome = self._doctor(1, "--restore", copy, backup=self._backup)
             if outcome.exit_code != REFUSED:
                 return outcome.exit_code == 0
             assert "use --copy-from" in outcome.text, f"a refusal without advice: {outcome.text}"
@@ -143,10 +173,19 @@ class Operator:
 
     def _take_from(self, node_id, copy, mode):
         with_tier = self._remote_url if self._is_tier_in_doubt else ()
-        outcome = self._doctor(node_id, *mode, "--copy-from", copy, *with_tier)
-        if outcome.exit_code == REFUSED:
+        options = (*mode, "--copy-from", copy, *with_tier)
+        outcome = self._doctor(node_id, *options)
+        if _offers_trust(outcome) and self._chance.random() < 0.5:
+            outcome = self._doctor(node_id, *options, "--trust-copy")
+            assert not _offers_trust(outcome), f"it asks for an option that it has: {outcome.text}"
+        if outcome.exit_code == REFUSED and not self._lacks_topic_id(node_id, outcome):
             assert "without --copy-from" in outcome.text, f"a refusal without advice: {outcome.text}"
         return outcome.exit_code
+
+    def _lacks_topic_id(self, node_id, outcome):
+        """In a cluster, only the partition's directory tells `doctor` which topic a copy must belong to."""
+        has_id = (self._site.log(node_id) / "partition.metadata").exists()
+        return not (self._site.is_standalone or has_id) and "is not known to be this" in outcome.text
 
     def _copy_of(self, node_id):
         self._site.stop(node_id)
@@ -182,7 +221,7 @@ class Operator:
     def _use_remote_tier(self, node_id):
         """Have the damaged segment deleted. For an offline log, give `doctor` the tier."""
         if self._is_new("local retention"):
-            self._site.start_all()
+            self._start_brokers()
             self._site.story.append("local.retention.bytes=1")
             self._clients.configure("local.retention.bytes", 1)
             return

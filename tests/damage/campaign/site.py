@@ -93,7 +93,7 @@ class Site(ClusterSimulator):
 
     def __init__(self, seed, folder, replicas, *, has_store=False):
         self.folder, self.replicas, self.store = folder, replicas, folder / "store"
-        self.is_standalone = len(replicas) == 1
+        self.is_standalone, self.has_store = len(replicas) == 1, has_store
         self.store.mkdir()
         store = {"remote.log.storage.system.enable": "true", "remote.log.storage.url": self.store.as_uri()}
         super().__init__(seed, **_SETTINGS, **(store if has_store else {}))
@@ -127,6 +127,13 @@ class Site(ClusterSimulator):
     def log(self, node_id):
         return self.data(node_id) / PARTITION
 
+    def segments(self, node_id):
+        """Return the base offsets of a replica's segment files."""
+        return sorted(int(path.stem) for path in self.log(node_id).glob("*.log"))
+
+    def active_segment(self, node_id):
+        return self.segments(node_id)[-1]
+
     @property
     def image(self):
         return self.brokers[1].image if self.is_standalone else super().image
@@ -135,15 +142,17 @@ class Site(ClusterSimulator):
         if self.is_standalone and node_id != 1:
             return
         outer, self.running = self.running, node_id
-        if node_id == CONTROLLER:
-            super().start(node_id)
-        else:
-            self.disks[node_id] = RealDisk(self.clock)
-            if self.is_standalone:
-                self._start_standalone()
+        try:
+            if node_id == CONTROLLER:
+                super().start(node_id)
             else:
-                super().start(node_id, log_dirs=self.data(node_id))
-        self.running = outer
+                self.disks[node_id] = RealDisk(self.clock)
+                if self.is_standalone:
+                    self._start_standalone()
+                else:
+                    super().start(node_id, log_dirs=self.data(node_id))
+        finally:
+            self.running = outer
 
     def _start_standalone(self):
         own = {
