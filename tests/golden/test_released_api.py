@@ -11,8 +11,10 @@ import subprocess
 import sys
 from enum import EnumType
 from functools import cache
+from importlib.util import find_spec, module_from_spec
 from operator import attrgetter
 from types import FunctionType
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -50,6 +52,18 @@ def check_calls(function, released):
             signature.bind(*positional, **{name: None for name, _, _ in given if name not in positional})
 
 
+def load(name):
+    """Import a module. Without the extra `kerberos`, its module is loaded apart, beside a mock of gssapi."""
+    if name != "barnabas.security.sasl.kerberos" or find_spec("gssapi"):
+        return importlib.import_module(name)
+    module = module_from_spec(spec := find_spec(name))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(sys.modules, "gssapi", MagicMock())
+        patch.setitem(sys.modules, name, module)
+        spec.loader.exec_module(module)
+    return module
+
+
 @pytest.mark.parametrize(
     "release",
     [
@@ -72,7 +86,7 @@ def test_released_names_resolve_and_take_their_arguments(release):
     broken = []
     record = RECORDS / f"{release}.json.xz"
     for module_name, names in json.loads(lzma.decompress(record.read_bytes())).items():
-        module = importlib.import_module(module_name)
+        module = load(module_name)
         if not module.__name__.startswith("barnabas"):  # replaced by the standard module that it imitated
             names = {name: None for name in names if "." not in name}
         for name, released in names.items():
