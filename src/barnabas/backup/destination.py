@@ -96,7 +96,14 @@ class Destination:
             self._folders.append(f"{root}/{folder}")
             self._disk.make_dir(f"{root}/{folder}")
             for name, content in files.items():
-                self._write_file(f"{root}/{folder}/{name}", content, on_copied)
+                self._write_file(path := f"{root}/{folder}/{name}", content, on_copied)
+                if isinstance(content, FileStart) and content.size:
+                    copied = self.written[path].crc32c
+                    if directory.checksums.get(content.path, copied) != copied:
+                        raise BackupError(
+                            f"{content.path} does not have the checksum that it had in the backup; use "
+                            "another copy, or see `barnabas doctor`"
+                        )
         # Last, because no release starts without meta.properties, even one that does not know the marker.
         for name, content in directory.files.items():
             self._write_file(f"{root}/{name}", content, on_copied)

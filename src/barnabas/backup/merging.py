@@ -25,6 +25,7 @@ def merged(source: Source) -> Directory:
         for name in logs.keys() & result.logs.keys():
             raise BackupError(f"{name} is in two log directories; start the broker, which settles that")
         result.logs |= logs
+        result.checksums |= directory.checksums
         owners |= dict.fromkeys(logs, directory)
     for directory in source.directories:
         for name, offsets in directory.checkpoints.items():

@@ -30,6 +30,7 @@ class Directory:
     Attributes:
         logs: by the name of a partition's directory.
         checkpoints: by the name of the checkpoint file.
+        checksums: by path, those that a backup's list has for its segments. Copying compares them.
     """
 
     path: str
@@ -38,6 +39,7 @@ class Directory:
     checkpoints: defaultdict[str, dict[TopicPartition, int]] = field(
         default_factory=lambda: defaultdict(dict)
     )
+    checksums: dict[str, int] = field(default_factory=dict)
 
     @property
     def size_bytes(self) -> int:

@@ -12,7 +12,7 @@ from barnabas.base.uuids import uuid_text
 from barnabas.controller.directory_changes import directory_of
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.net.local_listener import SOCKET_FILE
-from barnabas.offline.doctor.backup_mark import compare_mark
+from barnabas.offline.doctor.backup_mark import compare_mark, listed_files
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import OFFSET_FILES
 from barnabas.offline.doctor.findings import Severity
@@ -23,6 +23,7 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_directory import parse_future_name, parse_name
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
+from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.file_calls import create_for_directory_owner, literal
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
@@ -78,12 +79,18 @@ def describe(disk: Disk, locks: Mapping[str, DiskFile | None]) -> Source:
 def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Directory]) -> list[str]:
     """Raise BackupError if a backup has lost records, which the copy's new mark would hide.
 
+    Its segments are not read here: their checksums are compared while they are copied.
+
     Returns:
         A warning for each other file that differs from the backup's list, or for a list that is not used.
     """
     warnings = []
     for directory in directories:
-        for finding in compare_mark(disk, directory.path, cluster.image, cluster.metadata_root):
+        root = directory.path
+        for name, listed in listed_files(disk, root, cluster.metadata_root or root).items():
+            if name.endswith(LOG_SUFFIX):
+                directory.checksums[f"{root}/{name}"] = listed.crc32c
+        for finding in compare_mark(disk, root, cluster.image, cluster.metadata_root, reads_segments=False):
             has_moved = any(os.path.basename(finding.file) in other.logs for other in directories)
             if finding.severity is Severity.DAMAGE and not has_moved:
                 raise BackupError(

@@ -20,7 +20,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -49,10 +49,12 @@ class ExpiryHold:
     Attributes:
         until_ms: the wall time at which it ends.
         files: deleting them ends it sooner.
+        partitions: the names of those that it covers, such as "orders-0"; None if it covers all.
     """
 
     until_ms: int = 0
     files: list[str] = field(default_factory=list)
+    partitions: Collection[str] | None = None
     _at_risk: set[tuple[str, int, str]] = field(default_factory=set)
 
     @property
@@ -71,13 +73,19 @@ class ExpiryHold:
         self._at_risk = {one for one in self._at_risk if applies(*one)}
 
     def __str__(self) -> str:
-        names = sorted({f"{topic} ({cause})" for topic, _, cause in self._at_risk})
-        if len(names) > _TOPICS_SHOWN_MAX:
-            names[_TOPICS_SHOWN_MAX:] = [f"and {len(names) - _TOPICS_SHOWN_MAX} more"]
         text = f"expiry is on hold until {utc_text(self.until_ms)}, so the logs only grow"
-        if names:
-            text += f"; these topics will then lose records: {', '.join(names)}"
+        if self.partitions is not None:
+            text = f"expiry is on hold until {utc_text(self.until_ms)}, only for {_listed(self.partitions)}"
+        if names := {f"{topic} ({cause})" for topic, _, cause in self._at_risk}:
+            text += f"; these topics will then lose records: {_listed(names)}"
         return f"{text}; to end the hold now, delete {' and '.join(self.files)}"
+
+
+def _listed(names: Collection[str]) -> str:
+    shown = sorted(names)
+    if len(shown) > _TOPICS_SHOWN_MAX:
+        shown[_TOPICS_SHOWN_MAX:] = [f"and {len(shown) - _TOPICS_SHOWN_MAX} more"]
+    return ", ".join(shown)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -101,7 +109,7 @@ class Timeline:
     """A `Clock` that remembers the steps of one run. Call `check` every CHECK_INTERVAL_MS.
 
     Attributes:
-        hold: while it is set, no record and no committed offset expires.
+        hold: while it is set, no record and no committed offset expires in the partitions that it covers.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -113,6 +121,13 @@ class Timeline:
         self.hold: ExpiryHold | None = None
         self._periods = [_Period(began_ms=self._checked_ms, stepped_ms=0)]
         self._checking = threading.Lock()  # logs are recovered on worker threads
+
+    def hold_on(self, topic: str, partition: int) -> ExpiryHold | None:
+        """Return `hold` if it covers a partition."""
+        hold = self.hold
+        if hold is None or hold.partitions is None or f"{topic}-{partition}" in hold.partitions:
+            return hold
+        return None
 
     def _read(self) -> tuple[int, int]:
         """Return the wall time and its distance from the monotonic time, without a pause in between."""

@@ -58,6 +58,11 @@ _SHOWN_FINDINGS_MAX = 200
     help="With --repair: take lost batches from this copy of a partition's directory.",
 )
 @click.option(
+    "--trust-copy",
+    is_flag=True,
+    help="With --copy-from: take compacted batches that cannot be proved to be the lost ones.",
+)
+@click.option(
     "--restore",
     metavar="DIR",
     type=click.Path(file_okay=False),
@@ -102,6 +107,7 @@ def command(
     restore: str | None = None,
     partitions: tuple[str, ...] = (),
     offsets: tuple[str, ...] = (),
+    trust_copy: bool = False,
 ) -> None:
     """Check the log directories of a stopped broker for corruption, and repair them.
 
@@ -126,6 +132,8 @@ def command(
     context = click.get_current_context()
     if (restore and (repair or copy_from)) or (copy_from and not repair):
         raise click.UsageError("use --restore alone, and --copy-from with --repair")
+    if trust_copy and not copy_from:
+        raise click.UsageError("--trust-copy needs --copy-from")
     scope = _scope(repair, partitions, offsets)
     repair = "lossless" if restore else repair
     if live and repair:
@@ -155,10 +163,13 @@ def command(
         if repair is not None and (restore or copy_from or has_work):
             copy = restore or copy_from
             code = _repair(
-                found, repair, backup_to, output, copy=copy, replaces=bool(restore), scope=scope, jobs=jobs
-            )
+                found, repair, backup_to, output, copy=copy, replaces=bool(restore), is_trusted=trust_copy,
+                scope=scope, jobs=jobs,
+            )  # fmt: skip
     except StoreError as error:
         print_error(str(error))
+        for line in getattr(error, "__notes__", ()):
+            print_notice(line)
         code = EXIT_USAGE
     finally:
         found.release()
@@ -200,6 +211,7 @@ def _repair(
     *,
     copy: str | None,
     replaces: bool,
+    is_trusted: bool,
     scope: Scope,
     jobs: int,
 ) -> int:
@@ -211,7 +223,7 @@ def _repair(
         if copy is not None and replaces:
             done = restore_partition(found, os.path.abspath(copy), backup_to)
         elif copy is not None:
-            done = repair_from(found, os.path.abspath(copy), mode, backup_to, scope)
+            done = repair_from(found, os.path.abspath(copy), mode, backup_to, scope, is_trusted=is_trusted)
         else:
             done = repair(found, mode=mode, backup_to=backup_to, scope=scope, jobs=jobs)
     except (CannotRepairError, OSError) as error:

@@ -69,6 +69,7 @@ class Following:
         confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
+        leader_start: the leader's log start offset in its last response.
     """
 
     partition: Partition
@@ -85,6 +86,7 @@ class Following:
     problem: str | None = None
     failing_since_ms: int | None = None
     confirmed_gap: int = -1
+    leader_start: int = -1
 
 
 class _DoubtfulGapError(Exception):
@@ -334,6 +336,11 @@ class ReplicaFetcher:
     def _apply(self, one: Following, data: Any) -> None:
         partition = one.partition
         log = partition.log
+        if data.log_start_offset > one.leader_start:
+            # A repair needs a stopped broker, so a rise within one leader epoch is a purge or retention.
+            if one.leader_start >= 0:
+                log.proven_start = max(log.proven_start, data.log_start_offset)
+            one.leader_start = data.log_start_offset
         if log.directory.is_full:  # the append is refused, but retention must go on
             partition.follow_watermarks(data.high_watermark, data.log_start_offset)
         if data.records:

@@ -298,7 +298,11 @@ NAMES: dict[str, dict[str, str]] = {
         ".storage.segment": "LOG_SUFFIX",
     },
     "cluster.replica_repair": {".compat.repair": "COPIES_MAX"},
-    "storage.loading.directory_loading": {".base.clock": "Clock", ".compat.repair": "DamagedLog"},
+    "storage.loading.directory_loading": {
+        ".base.clock": "Clock",
+        ".compat.repair": "DamagedLog",
+        ".storage.partition_directory": "FSCK_DIRECTORY",
+    },
     "storage.loading.remains": {".compat.repair": "Remains remains_of"},
     "storage.repair.quarantined": {".compat.repair": "Comparison Held compare delete_redundant"},
     "storage.repair.ranges": {".compat.repair": "Obstacle"},
@@ -487,7 +491,20 @@ NAMES: dict[str, dict[str, str]] = {
         "": "look_at_root=examine_root questions=partitions_to_examine twins=find_duplicate_partitions"
     },
     "offline.doctor.examination": {"": "Tell=OnProgress"},
-    "offline.doctor.restore": {".compat.repair": "batches_from"},
+    "offline.doctor.restore": {
+        ".compat.repair": "batches_from",
+        ".offline.doctor.examination": "examine_locked",
+        ".offline.doctor.findings": "PartitionReport",
+    },
+    "offline.doctor.named_copy": {
+        ".offline.doctor.losses": "offsets_options",
+        ".offline.doctor.sources": "NamedCopy",
+    },
+    "offline.doctor.remote_copy": {
+        ".compat.repair": "require_remote_tier",
+        ".offline.doctor.remote": "examine_again",
+        ".offline.doctor.sources": "downloaded_losses",
+    },
     "offline.doctor.partition": {
         "": "PartitionQuestion=PartitionToExamine",
         ".compat.repair": "EpochRuns Held OffsetIndexCheck TimeIndexCheck TransactionIndexCheck compare",
@@ -497,6 +514,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "offline.doctor.batches": {".storage.repair.survey": "WHOLE_BATCH_BYTES_MAX WINDOW_BYTES"},
     "storage.quarantine": {".compat.storage": "find_batches"},
+    "storage.expiry_hold_file": {".compat.storage": "note_beginning read_beginning_ms"},
     "offline.doctor.rewriting": {
         "": "SegmentMending=SegmentRewrite",
         ".compat.adapters": "mend_segment",
@@ -746,6 +764,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "offline.doctor.producers": {
         "ProducerTracker": {"": "lost_some=mark_uncertain", ".compat.repair": "abort"}
     },
+    "offline.doctor.sources": {"NamedCopy": {".compat.repair": "take_rest"}},
     "offline.doctor.repair": {"Repaired": {"": "did=record"}},
     "fetch.session": {
         "CachedPartition": {
@@ -803,7 +822,7 @@ PARAMETERS: dict[str, dict[str, str]] = {
 `old=new` is a renamed one.
 """
 
-_WITHOUT_STEPS = "clock", "expiry_ms hold", ".compat.clocks:WithoutSteps"
+_WITHOUT_STEPS = "clock", "expiry_ms hold hold_on", ".compat.clocks:WithoutSteps"
 _TIMELINE = "clock", "expiry_ms", ".base.timeline:Timeline"
 
 COMPLETED: dict[str, dict[str, tuple[str, str, str]]] = {

@@ -5,14 +5,17 @@ The broker no longer empties a replica or deletes a quarantine by itself, so tho
 
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.offline.doctor.findings import Finding, Severity
 from barnabas.offline.doctor.indexes import index_finding
+from barnabas.offline.doctor.losses import give_up, may_skip
+from barnabas.offline.doctor.planning import is_older_copy
 from barnabas.offline.doctor.restore import identify
+from barnabas.offline.doctor.scope import UNLIMITED
 from barnabas.offline.doctor.sources import stage_lost
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, HEADER_BYTES
@@ -255,6 +258,23 @@ def batches_from(found: Any, copy: str) -> dict[str, Any]:
         for target, report in found.partitions
         if target.name == name
     }
+
+
+class NamedCopy:
+    def take_rest(self: Any, mode: str, scope: Any, record: Any) -> None:
+        partition = self._target, self._report
+        if mode == "lossless" and is_older_copy(self._disk, *partition):
+            mode = "drop-batches"
+        self.take(lambda loss: may_skip(partition, mode, scope, loss))
+        give_up(
+            (self._target, replace(self._report, tier_doubt="")), mode, scope, self._batches, [self.objection]
+        )
+        for text in self.declined():
+            record(self.name, text)
+
+
+def require_remote_tier(disk: Any, found: Any, target: Any, report: Any, taken: Any) -> None:  # noqa: ARG001
+    give_up((target, report), "drop-batches", UNLIMITED, taken, ())
 
 
 class ProducerTracker:

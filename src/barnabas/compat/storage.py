@@ -6,6 +6,7 @@ from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage.batch_scan import BatchHead
+from barnabas.storage.expiry_hold_file import WHOLE_BROKER, read_holds, write_holds
 from barnabas.storage.log import HOLE
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED, BatchMetadata
 from barnabas.storage.producer_state.replay import replay_in_steps
@@ -170,3 +171,13 @@ class Cluster:
 class LogSegment:
     def remembers(self: Any, offset: int) -> bool:
         return bool(offset > self._recent_floor)
+
+
+def note_beginning(disk: Any, path: str, now_ms: int) -> None:
+    write_holds(disk, path, {WHOLE_BROKER: now_ms})
+
+
+def read_beginning_ms(disk: Any, path: str, now_ms: int) -> int | None:
+    return max(
+        (at_ms for at_ms in read_holds(disk, path, now_ms).values() if at_ms is not None), default=None
+    )

@@ -32,6 +32,7 @@ from barnabas.protocol import messages
 from barnabas.storage.backup_marks import incomplete_reason, is_replaced_folder, read_mark
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.storage.expiry_hold_file import HOLD_FILE
+from barnabas.storage.partition_directory import VOLUME_DIRECTORIES
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
@@ -39,7 +40,7 @@ META_PROPERTIES: Final = "meta.properties"
 BOOTSTRAP_CHECKPOINT: Final = "bootstrap.checkpoint"
 _FILE_BYTES_MAX: Final = 64 * 1024
 PLACEHOLDERS: Final = frozenset(
-    {"lost+found", ".gitkeep", ".keep", ".gitignore", ".DS_Store", "Thumbs.db", "desktop.ini"}
+    {".gitkeep", ".keep", ".gitignore", ".DS_Store", "Thumbs.db", "desktop.ini", *VOLUME_DIRECTORIES}
 )
 """What file systems, version control and file managers leave in a folder that its user considers empty."""
 

@@ -538,7 +538,7 @@ class Partition:
             if self.topic == SHARE_STATE_TOPIC:
                 log.advance_log_start_after_sync(min(log_start_offset, self.high_watermark))
             else:
-                log.advance_log_start(min(log_start_offset, self.high_watermark))
+                log.advance_log_start(min(log_start_offset, self.high_watermark), is_proven=False)
         return moved
 
     def divergence(self, epoch: int, leader_end_offset: int) -> int:

@@ -65,6 +65,7 @@ class ReplicaManager:
     Attributes:
         fetch_purgatory: parked fetches, keyed by partition.
         grants: the fast path's cached permissions for each partition.
+        record_purge: makes tiered storage remember a DeleteRecords of these partitions, and then calls back.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class ReplicaManager:
         self.append = self.appends.append
         self.fetch_reasons: Counter[FetchReason] = Counter()
         self.replication_bytes_out = 0
+        self.record_purge: Callable[[list[Partition], Callable[[], None]], None] = lambda _, then: then()
 
     # Partition lifecycle
 
@@ -286,7 +288,10 @@ class ReplicaManager:
             operation = DelayedDeleteRecords(deadline_ms, waiting, results, respond)
             self._deletions.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 
-        self.logs.when_log_starts_are_written(directories, persisted)
+        self.record_purge(
+            [partition for _, partition, _ in moved],
+            lambda: self.logs.when_log_starts_are_written(directories, persisted),
+        )
 
     # Wakeups
 

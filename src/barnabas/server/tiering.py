@@ -26,6 +26,7 @@ from barnabas.tiered.chunks import CachedChunk
 from barnabas.tiered.context import TieredContext
 from barnabas.tiered.layout import topic_prefix
 from barnabas.tiered.objects import PartitionObjects
+from barnabas.tiered.purges import Purges
 from barnabas.tiered.remote_log import RemoteLog
 from barnabas.tiered.store import StoreError, open_store
 from barnabas.tiered.task import PartitionTask
@@ -101,6 +102,9 @@ class Tiering:
         self._backoff_ms = settings.integer("remote.log.manager.task.retry.backoff.ms")
         self._backoff_max_ms = settings.integer("remote.log.manager.task.retry.backoff.max.ms")
         self._closer = self._runner("closer")
+        self._purges = Purges(disk, directory, self._runner("purges", 1).run_blocking)
+        self._purges.keep_only(services.image.topics_by_id)
+        services.replicas.record_purge = self._record_purge
         self._context = self._make_context(settings, entropy, disk)
         self._configure()
         self._tick()
@@ -175,10 +179,23 @@ class Tiering:
         """Update tiered storage after topic, leadership or config changes; call after the replica manager."""
         if delta.topic_ids_deleted:
             self._topics.note_deleted(delta.topic_ids_deleted & (self._enabled | self._topics.recorded))
+            self._purges.keep_only(self._services.image.topics_by_id)
         if delta.configs_changed or delta.topics_deleted:
             self._configure()
         if delta.configs_changed or delta.topics_deleted or delta.partitions_changed:
             self._scan_soon()
+
+    def _record_purge(self, partitions: list[Partition], then: Callable[[], None]) -> None:
+        """Store a purge locally before it is acknowledged, so that it need not wait for the store."""
+        tiered = [
+            one
+            for one in partitions
+            if one.topic_id in self._enabled or one.topic_id in self._topics.recorded
+        ]
+        if tiered:
+            self._purges.write([(one.topic_id, one.log) for one in tiered], then)
+        else:
+            then()
 
     def close(self) -> None:
         """Stop without waiting for store requests, which may hang. Abandoning them is as safe as a crash."""
@@ -211,6 +228,7 @@ class Tiering:
                     and partition.state is PartitionState.ONLINE
                 ):
                     self._ensure_task(partition, now_ms)
+        self._purges.write_changes()
         for partition in [p for p in self._tasks if p.state is not PartitionState.ONLINE]:
             if not self._tasks[partition][1].is_running:
                 del self._tasks[partition]
@@ -237,7 +255,8 @@ class Tiering:
             )
             self._tasks[partition] = task, _Schedule()
         (task, schedule), log = self._tasks[partition], partition.log
-        hold = self._context.clock.hold
+        self._purges.exchange(partition.topic_id, log)
+        hold = self._context.clock.hold_on(log.topic, log.partition)
         deletes = log.config.remote_log_delete_on_disable and not log.config.remote_storage_enable
         if hold is not None:
             hold.note(log.topic, log.partition, "remote.log.delete.on.disable", is_at_risk=deletes)
@@ -249,7 +268,7 @@ class Tiering:
             log.remote = None
             log.advance_log_start(log.local_log_start_offset)
             task.wake()
-        if not schedule.is_running and (schedule.due_ms <= now_ms or task.is_outdated):
+        if not schedule.is_running and (schedule.due_ms <= now_ms or task.is_outdated or task.has_new_purge):
             self._context.tasks.run(self._run(partition, task, schedule))
 
     def _run(self, partition: Partition, task: PartitionTask, schedule: _Schedule) -> Steps[None]:

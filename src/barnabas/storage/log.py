@@ -98,6 +98,8 @@ class Log:
 
     Attributes:
         log_start_offset: the first readable offset in either tier.
+        proven_start: a running broker has deleted the offsets below it on purpose. The remote tier goes by
+            it, because `log_start_offset` may come from a repair.
         remote: serves the offsets below `local_log_start_offset`; None unless the log is tiered.
         log_end_offset_metadata: the log end offset and the end position of the active segment.
         first_unstable_offset: the start of the first transaction with no marker below the high watermark, or
@@ -153,6 +155,7 @@ class Log:
         "partition",
         "places_from",
         "producers",
+        "proven_start",
         "remote",
         "repairs",
         "replacement",
@@ -191,6 +194,7 @@ class Log:
         self.leader_epochs = leader_epochs
         self.producers = producers
         self.log_start_offset = log_start_offset
+        self.proven_start = 0
         self.remote: RemoteTier | None = None
         self.places_from = 0
         self.watch = ChangeWatch()
@@ -771,9 +775,15 @@ class Log:
         self.advance_log_start(offset)
         return self.log_start_offset
 
-    def advance_log_start(self, offset: int) -> None:
-        """Raise the log start offset to `offset`, and delete the segments before it."""
+    def advance_log_start(self, offset: int, *, is_proven: bool = True) -> None:
+        """Raise the log start offset to `offset`, and delete the segments before it.
+
+        Args:
+            is_proven: see `proven_start`.
+        """
         self.directory.check()
+        if is_proven:
+            self.proven_start = max(self.proven_start, offset)
         if self.missing_start and offset > self.missing_start.start:
             self.give_up_missing(offset)
         if offset > self.log_start_offset:
@@ -1042,6 +1052,10 @@ class Log:
             if self.is_idle:
                 self._write_idle()
                 return None
+            if self.log_start_offset and self.config.compact:  # see `sort_early_segments`
+                log_notes.forget_segments_before(
+                    self.directory.disk, self.path, self.segments.first.base_offset
+                )
             self.producers.take_snapshot()
             # The one that recovery wrote is not synced, so it must not outlast a clean shutdown.
             self.producers.drop_stray_snapshots(self.segments.base_offsets)

@@ -18,6 +18,7 @@ from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.scheduler import FlushScheduler
 from barnabas.storage.letter_case import TopicNameFor, ignores_case
+from barnabas.storage.loading.directory_check import used_here_last
 from barnabas.storage.loading.directory_loading import (
     DirectoryLoading,
     LoadedDirectory,
@@ -111,6 +112,7 @@ class LogManager:
         self._locks: dict[str, DiskFile] = {}
         self.cleaner: LogCleaner | None = None
         self.only_copy: OnlyCopy | None = None
+        self._foreign_roots: list[str] = []
         self._started = False
         self.was_clean = True
         self.recovery = RecoveryProgress()
@@ -280,7 +282,14 @@ class LogManager:
             only_copy=self.only_copy,
             repairs=self.registry.config.repairs,
             roots=[directory.path for directory in self.directories],
+            foreign_roots=self._foreign_roots,
         )
+
+    def find_foreign_roots(self, last_broker_epoch: int) -> None:
+        """Note for `start` the locked directories whose lock file is not from this node's last run."""
+        self._foreign_roots = [
+            root for root, lock in self._locks.items() if not used_here_last([lock], last_broker_epoch)
+        ]
 
     @property
     def locks(self) -> Collection[DiskFile]:

@@ -7,7 +7,7 @@ synced end counts only for the run that wrote it, and the log start is one of th
 import errno
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from struct import Struct
 from typing import NamedTuple
@@ -105,6 +105,21 @@ class SegmentNote(NamedTuple):
     aborts_crc: int
 
 
+def chain_of(notes: Mapping[int, SegmentNote], base_offset: int, end_offset: int) -> list[SegmentNote]:
+    """Return the notes of consecutive segments from `base_offset` on, until one reaches `end_offset`.
+
+    The list is empty if a note is missing.
+    """
+    chain = []
+    while base_offset < end_offset:
+        note = notes.get(base_offset)
+        if note is None or note.next_base <= base_offset:
+            return []
+        chain.append(note)
+        base_offset = note.next_base
+    return chain
+
+
 def describe_segment(disk: Disk, segment: LogSegment, next_base: int, has_aborts: bool = True) -> SegmentNote:
     """Return the note for a segment as its files are now. Raises OSError."""
     aborts = _read(disk, segment.path(TRANSACTION_INDEX_SUFFIX)) if has_aborts else b""
@@ -139,6 +154,14 @@ def _prune_segments(disk: Disk, directory: str) -> None:
             kept.append(note)
     if 2 * len(kept) <= len(notes):
         write_segments(disk, directory, kept)
+
+
+def forget_segments_before(disk: Disk, directory: str, base_offset: int) -> None:
+    """Drop the notes of deleted segments, so that one which is found later is known to be put back."""
+    with suppress(OSError):
+        notes = read_segments(disk, directory)
+        if any(note.base_offset < base_offset for note in notes):
+            write_segments(disk, directory, [note for note in notes if note.base_offset >= base_offset])
 
 
 def read_segments(disk: Disk, directory: str) -> list[SegmentNote]:
@@ -217,7 +240,7 @@ def read_missing_start(disk: Disk, directory: str) -> range:
 def write_missing_segments(disk: Disk, directory: str, notes: Iterable[SegmentNote]) -> None:
     """Store, after the range in MISSING_START_FILE, the notes on its segments. Raises OSError."""
     with closing(disk.open(f"{directory}/{MISSING_START_FILE}")) as file:
-        file.write_at(_RANGE.size + 4, [encode_segments(notes)])
+        file.truncate(_RANGE.size + 4 + file.write_at(_RANGE.size + 4, [encode_segments(notes)]))
         file.sync()
 
 

@@ -10,6 +10,8 @@ DELETE_SUFFIX = "-delete"
 STRAY_SUFFIX = "-stray"
 FUTURE_SUFFIX = "-future"
 FSCK_DIRECTORY = "lost+found"
+VOLUME_DIRECTORIES = frozenset((FSCK_DIRECTORY, ".snapshot", ".snapshots", ".zfs", ".velero"))
+"""What file systems and backup tools put at the top of a volume. Most cannot be moved or deleted."""
 _NAME_BYTES_MAX = 255
 _UNIQUE_DIGITS = 32
 _PARTITION_MAX = 2**31 - 1

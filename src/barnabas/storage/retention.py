@@ -77,7 +77,8 @@ def delete_expired(
     Raises:
         ApiError: KAFKA_STORAGE_ERROR.
     """
-    dropped, hold = 0, rules.timeline.hold if rules.timeline else None
+    dropped = 0
+    hold = rules.timeline.hold_on(retained.topic, retained.partition) if rules.timeline else None
     # The oldest records expire first, and tiered storage expires those that are only remote.
     applies = retained.config.delete and retained.log_start_offset == retained.local_log_start_offset
     if hold is not None:
@@ -89,7 +90,8 @@ def delete_expired(
         count = max(len(find(retained, high_watermark, rules)) for find in (expired_by_time, expired_by_size))
         if count == len(retained.segments):
             retained.roll()
-        retained.remote.expire_before(retained.segments.base_offsets[min(count, len(retained.segments) - 1)])
+        first_kept = retained.segments.base_offsets[min(count, len(retained.segments) - 1)]
+        retained.remote.expire_before(first_kept if count else 0)
     elif applies:
         # By time first, so that expired segments do not count against the size.
         for reason, expired in (("retention.ms", expired_by_time), ("retention.bytes", expired_by_size)):

@@ -27,12 +27,7 @@ class History:
 
     def __init__(self, manifest: Manifest, epochs: Sequence[EpochEntry], log_end_offset: int) -> None:
         self.manifest = manifest
-        self.epochs = LeaderEpochs("")
-        older = [entry for entry in manifest.epochs if entry.start_offset < log_end_offset]
-        if epochs:
-            older = [entry for entry in older if entry.start_offset < epochs[0].start_offset]
-        for entry in (*older, *epochs):
-            self.epochs.assign(*entry)
+        self.epochs = joined_epochs(manifest, epochs, log_end_offset)
         self.segments: list[RemoteSegment] = []
         self.diverged: list[RemoteSegment] = []
         for segment in sorted(manifest.segments, key=end_offset_of):
@@ -70,6 +65,14 @@ class History:
         start = self.manifest.log_start_offset
         return start if self.segment_at(start) else min(start, local_start)
 
+    def hidden(self, deleted_to: int, log_start: int) -> range:
+        """Return the uploaded offsets that are below a log start offset, although they were not deleted."""
+        below = [s for s in self.segments if s.end_offset > deleted_to and s.base_offset < log_start]
+        if not below:
+            return range(0)
+        first = max(deleted_to, min(segment.base_offset for segment in below))
+        return range(first, min(log_start, below[-1].end_offset))
+
     def retained_from(self, start: int, uncopied_bytes: int, config: LogConfig, rules: RetentionRules) -> int:
         """Return the new log start offset after expiring remote segments by age and both tiers' size."""
         excess = self.size + uncopied_bytes - config.retention_bytes
@@ -80,6 +83,17 @@ class History:
             excess -= segment.size
             start = max(start, segment.end_offset)
         return start
+
+
+def joined_epochs(manifest: Manifest, epochs: Sequence[EpochEntry], log_end_offset: int) -> LeaderEpochs:
+    """Return a replica's leader epochs, preceded by the older ones of a manifest."""
+    joined = LeaderEpochs("")
+    older = [entry for entry in manifest.epochs if entry.start_offset < log_end_offset]
+    if epochs:
+        older = [entry for entry in older if entry.start_offset < epochs[0].start_offset]
+    for entry in (*older, *epochs):
+        joined.assign(*entry)
+    return joined
 
 
 def is_old(segment: RemoteSegment, retention_ms: int, rules: RetentionRules) -> bool:

@@ -4,6 +4,9 @@ Every replica reads the newest manifest and applies local retention to the uploa
 claims the partition for its epoch, expires remote segments and uploads closed ones. A round stops at the
 first error; the next starts from what the store says, so a crash and a failed request are the same case. Only
 a failed deletion does not stop it, because a store that refuses deletions may still accept uploads.
+
+Objects are deleted once a manifest no longer lists them, and only `_expire` takes them off the list. It does
+not go by the log start offset, which a repair or a restore may have written.
 """
 
 import logging
@@ -16,7 +19,7 @@ from barnabas.base.errors import ApiError
 from barnabas.storage.batch_reader import CorruptBatchError
 from barnabas.storage.retention import RetentionRules
 from barnabas.tiered.context import Replica, TieredContext
-from barnabas.tiered.history import History, is_old
+from barnabas.tiered.history import History, is_old, joined_epochs
 from barnabas.tiered.layout import SNAPSHOT_NAME, Manifest, RemoteSegment
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.store import CorruptObjectError, ObjectExistsError, StoreError
@@ -70,11 +73,19 @@ class PartitionTask:
         self._sweep_error: StoreError | None = None
         self._is_restarting = False
         self._verified: RemoteSegment | None = None
+        self._hidden = range(0)
+        self._seen_start = 0
 
     @property
     def is_outdated(self) -> bool:
         """Whether leadership or the config has changed, or the log was truncated, since `run` last began."""
         return self._round != self._state()
+
+    @property
+    def has_new_purge(self) -> bool:
+        """Whether this leader has deleted records that neither the manifest nor the last `run` has seen."""
+        committed = self.history.manifest.log_start_offset if self.history else 0
+        return self.replica.is_leader and self.log.proven_start > max(committed, self._seen_start)
 
     @property
     def copied_end(self) -> int:
@@ -119,7 +130,7 @@ class PartitionTask:
 
         Return whether to run again at once.
         """
-        self._round, again = self._state(), False
+        self._round, self._seen_start, again = self._state(), self.log.proven_start, False
         config = self.log.config
         # The config may have gone missing since the last round, and that alone must delete nothing.
         if self._is_restarting or not (config.remote_storage_enable or config.remote_log_delete_on_disable):
@@ -228,7 +239,8 @@ class PartitionTask:
 
     def _spares_local_records(self, history: History) -> bool:
         """Whether a hold keeps restored segments whose offsets have expired in the remote tier."""
-        log, hold = self.log, self.context.clock.hold
+        log = self.log
+        hold = self.context.clock.hold_on(log.topic, log.partition)
         if hold is None:
             return False
         is_behind = history.log_start(log.local_log_start_offset) > log.local_log_start_offset
@@ -236,11 +248,13 @@ class PartitionTask:
         return is_behind
 
     def _commit(self, history: History, start: int, segments: Iterable[RemoteSegment]) -> Steps[History]:
+        epochs = joined_epochs(history.manifest, self.log.leader_epochs.entries, self.log.log_end_offset)
+        epochs.truncate_from_start(min(start, self.log.log_start_offset))  # hidden segments need theirs
         manifest = Manifest(
             sequence=history.manifest.sequence + 1,
             leader_epoch=self.replica.leader_epoch,
             log_start_offset=start,
-            epochs=tuple(self.log.leader_epochs.entries),
+            epochs=tuple(epochs.entries),
             segments=(listed := tuple(segments)),
             topic=self.log.topic,
             uploaded_end_offset=0 if listed else history.uploaded_end,
@@ -259,13 +273,15 @@ class PartitionTask:
         rules = RetentionRules.at_present(
             self.context.clock, trusts_future=self.context.trusts_future_timestamps
         )
-        start = max(log.log_start_offset, history.log_start(log.local_log_start_offset))
-        hold = self.context.clock.hold
+        proven = min(max(manifest.log_start_offset, log.proven_start), log.log_start_offset)
+        start = max(proven, history.log_start(log.local_log_start_offset))
+        hold = self.context.clock.hold_on(log.topic, log.partition)
         if hold is not None:
             later = history.retained_from(start, self._uncopied_bytes(), config, rules.at(hold.until_ms))
             hold.note(log.topic, log.partition, "remote retention", is_at_risk=later > start)
         else:
-            if self._expired[0] == self._round:
+            # The oldest records expire first, so the local ones must wait for any that are hidden.
+            if self._expired[0] == self._round and not history.hidden(start, log.log_start_offset):
                 start = max(start, self._expired[1])
             start = history.retained_from(start, self._uncopied_bytes(), config, rules)
         diverged = [
@@ -276,6 +292,9 @@ class PartitionTask:
         kept = [
             s for s in (*history.segments, *diverged) if s.end_offset > start and config.remote_storage_enable
         ]
+        start = max(start, min([log.log_start_offset, *(s.base_offset for s in kept)]))  # deletes no object
+        if config.remote_storage_enable:
+            self._warn_of_hidden(history.hidden(start, log.log_start_offset))
         is_new_leader = manifest.leader_epoch != self.replica.leader_epoch
         if is_new_leader and diverged:
             _log.warning(
@@ -289,6 +308,16 @@ class PartitionTask:
             self._must_claim = False
         yield from self._sweep(history)
         return history
+
+    def _warn_of_hidden(self, offsets: range) -> None:
+        if offsets and not self._hidden:
+            _log.warning(
+                "%s: offsets %d to %d are in the remote tier, but below the log start offset, and no purge "
+                "of them is recorded; they stay there until retention or a purge passes them. To serve them "
+                "again, stop the broker and run `barnabas doctor` with --repair lossless and --remote-url",
+                self.log.name, offsets[0], offsets[-1],
+            )  # fmt: skip
+        self._hidden = offsets
 
     def _uncopied_bytes(self) -> int:
         end = self.copied_end
@@ -328,6 +357,8 @@ class PartitionTask:
                 offsets=offsets,
                 sequence=manifest.sequence + 1,
                 check=self._check,
+                # Hidden segments can end earlier, and must reach this one if they are served again.
+                listed_from=min(start, history.uploaded_end) if history.segments else None,
             )
         except CorruptBatchError as error:
             # The remote tier must have no gaps, so uploads wait for a repair or for another leader.

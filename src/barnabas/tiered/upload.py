@@ -31,6 +31,7 @@ def upload(
     offsets: range,
     sequence: int,
     check: Callable[[], None],
+    listed_from: int | None = None,
 ) -> Steps[RemoteSegment]:
     """Upload a segment and return its manifest entry.
 
@@ -38,11 +39,12 @@ def upload(
         offsets: up to the end of a local segment. Replicas roll at different offsets, so after an election
             they may start inside it.
         check: raises when the upload should be abandoned.
+        listed_from: an earlier base offset for the entry, whose first offsets then have no records.
     """
     local = log.segments.floor(offsets.start)
     assert local is not None
     segment = RemoteSegment(
-        base_offset=offsets.start,
+        base_offset=offsets.start if listed_from is None else listed_from,
         end_offset=offsets.stop,
         sequence=sequence,
         nonce=context.entropy.random_below(2**53),  # exact in every JSON parser

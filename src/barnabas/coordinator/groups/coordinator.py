@@ -101,6 +101,7 @@ class GroupCoordinator:
             steps=self._steps,
             history=self._history,
             returning=self._returning,
+            partition=partition,
             admit_member=self._members.admit,
             state_refusal=self.runtime.state_limit.refusal,
             assignor_runs=self._assignor_runs,

@@ -77,6 +77,7 @@ class GroupContext:
         assignor_runs: the assignors running on worker threads and their results, for all shards.
         streams_report_bytes: each shard's part of `STREAMS_REPORTS_BYTES_MAX`.
         metadata_offset: of the last record in the image; stored with regex resolutions.
+        partition: the shard's, of `__consumer_offsets`.
     """
 
     image: MetadataImage
@@ -92,6 +93,7 @@ class GroupContext:
     streams_report_bytes: dict[object, int] = field(default_factory=dict)
     history: MemberHistory = field(default_factory=MemberHistory)
     returning: ReturningMembers = field(default_factory=ReturningMembers)
+    partition: int = 0
 
     def note_request(self, group_id: str, group: Group | None) -> None:
         """Note a request that claims membership in `group`, for `expects_member`."""

@@ -22,6 +22,7 @@ from barnabas.coordinator.model.group import Group, GroupType
 from barnabas.coordinator.offsets.committed import CommittedOffset
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets, offset_tombstone
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
+from barnabas.replica.produce import OFFSETS_TOPIC
 
 _log = logging.getLogger(__name__)
 
@@ -65,7 +66,7 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
     Scans `group_ids`, or all groups for None. At TOMBSTONES_MAX or SCANNED_OFFSETS_MAX it stops and
     schedules the remaining groups for later.
     """
-    if offsets.context.clock.hold is not None:
+    if offsets.context.clock.hold_on(OFFSETS_TOPIC, offsets.context.partition) is not None:
         return Outcome()
     left = deque(offsets.groups) if group_ids is None else group_ids
     records: list[CoordinatorRecord] = []

@@ -16,9 +16,9 @@ A repair rebuilds derived files with the storage layer's own log recovery, which
     epochs.py         leader epochs in batches and in their checkpoint
     remote.py         tiered storage
     findings.py       findings: location, cause, and what a repair loses
-    planning.py       decides what a repair does to a partition
-    sources.py        collects lost batches from the quarantine and from a copy
-    named_copy.py     takes what else a copy has, or refuses to give it up
+    losses.py         every loss as a range of offsets, and the decision to give it up
+    sources.py        asks the quarantine, the remote tier and a copy for lost batches
+    planning.py       turns findings and that decision into changes to files
     repair.py         applies repairs in a crash-safe order
     restore.py        puts a copy of a partition in its place
     rewriting.py      rewrites a segment without its corrupt batches

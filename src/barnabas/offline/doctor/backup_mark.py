@@ -18,7 +18,12 @@ BACKUP_FILE = "backup-file"
 
 
 def compare_mark(
-    disk: Disk, root: str, image: MetadataImage | None, metadata_root: str | None = None
+    disk: Disk,
+    root: str,
+    image: MetadataImage | None,
+    metadata_root: str | None = None,
+    *,
+    reads_segments: bool = True,
 ) -> Iterator[Finding]:
     """Yield a finding for each listed directory that is missing, and for each file that differs.
 
@@ -47,7 +52,7 @@ def compare_mark(
     if mark.files and not listed:
         cause = "is older than the end of the metadata log, so no file is compared with its list"
         yield Finding(severity=Severity.NOTE, kind="backup-mark", file=mark_paths(disk, root)[0], cause=cause)
-    yield from compare_files(disk, root, listed)
+    yield from compare_files(disk, root, listed, reads_segments=reads_segments)
 
 
 def listed_files(disk: Disk, root: str, metadata_root: str) -> dict[str, ListedFile]:
@@ -83,7 +88,9 @@ def _has_grown(disk: Disk, root: str, mark: BackupMark) -> bool:
     return (present[-1], disk.size(present[-1])) > (f"{root}/{listed[-1]}", mark.files[listed[-1]].size)
 
 
-def compare_files(disk: Disk, root: str, listed: dict[str, ListedFile]) -> Iterator[Finding]:
+def compare_files(
+    disk: Disk, root: str, listed: dict[str, ListedFile], *, reads_segments: bool = True
+) -> Iterator[Finding]:
     """Read the listed files, and yield a finding for each that differs. Raises OSError."""
     for name, expected in listed.items():
         path = f"{root}/{name}"
@@ -93,7 +100,7 @@ def compare_files(disk: Disk, root: str, listed: dict[str, ListedFile]) -> Itera
             cause = "is missing, although the backup had it"
         elif (size := disk.size(path)) != expected.size:
             cause = f"has {size} bytes, but had {expected.size} in the backup"
-        elif describe_file(disk, path) != expected:
+        elif (reads_segments or not name.endswith(LOG_SUFFIX)) and describe_file(disk, path) != expected:
             cause = "does not have the checksum that it had in the backup"
         else:
             continue

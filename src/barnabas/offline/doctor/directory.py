@@ -25,7 +25,7 @@ from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import UNTIERED, suspect_facts
-from barnabas.storage.partition_directory import FSCK_DIRECTORY, parse_name
+from barnabas.storage.partition_directory import FSCK_DIRECTORY, VOLUME_DIRECTORIES, parse_name
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
     TornPartitionMetadataError,
@@ -135,9 +135,11 @@ def partitions_to_examine(
     disk: Disk, report: RootReport, cluster: Cluster, *, live: bool
 ) -> Iterator[PartitionToExamine]:
     """Yield the partitions to examine, and record findings for the other subdirectories."""
-    of_root = report.evidence(disk, logs_move=len(cluster.properties) > 1)
     last_run = read_last_run(LogDirectory(disk, report.path)) if cluster.metadata_root is None else LastRun()
-    is_untiered = not last_run.may_tier and cluster_in_lock_file(disk, report.path, last_run.broker_epoch)
+    epoch = cluster.last_run(report.path)
+    is_own = cluster_in_lock_file(disk, report.path, last_run.broker_epoch if epoch is None else epoch)
+    of_root = report.evidence(disk, logs_move=len(cluster.properties) > 1)._replace(is_foreign=not is_own)
+    is_untiered = is_own and not last_run.may_tier
     listed = listed_segments(listed_files(disk, report.path, cluster.metadata_root or report.path))
     for name in disk.list_dir(report.path):
         path = f"{report.path}/{name}"
@@ -153,10 +155,10 @@ def partitions_to_examine(
         if key is None:
             report.findings.append(
                 Finding(
-                    severity=Severity.NOTE if name == FSCK_DIRECTORY else Severity.START,
+                    severity=Severity.NOTE if name in VOLUME_DIRECTORIES else Severity.START,
                     kind="unknown-name",
                     file=path,
-                    fix=Fix.SET_ASIDE,
+                    fix=Fix.NONE if name in VOLUME_DIRECTORIES - {FSCK_DIRECTORY} else Fix.SET_ASIDE,
                     cause="is not a partition directory and prevents Apache Kafka from starting",
                 )
             )

@@ -6,11 +6,13 @@ Threads would not help: checksums run in C, but iterating over batches does not.
 import errno
 import os
 import stat
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from barnabas.base.uuids import uuid_text
+from barnabas.metadata.takeover import tiered_topics
 from barnabas.offline.doctor.backup_mark import compare_mark
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import (
@@ -24,7 +26,7 @@ from barnabas.offline.doctor.directory import (
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.storage.backup_marks import incomplete_reason
-from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
+from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError, read_lines
 from barnabas.storage.loading.directory_check import check_formats
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_manager import LOCK_FILE
@@ -35,6 +37,7 @@ from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile, OsDisk
 from barnabas.system.file_calls import literal
 from barnabas.tiered.store import ObjectStore
+from barnabas.tiered.topics import FILE_NAME as TIERED_TOPICS_FILE
 
 _SPECIAL = (stat.S_IFIFO, stat.S_IFCHR, stat.S_IFBLK)
 _FILE_ENDINGS = (*SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE)
@@ -53,6 +56,7 @@ class Examination:
 
     Attributes:
         store: the remote tier, if the operator has named it.
+        purges: with a store, the offsets of `tiered/purges.py`.
     """
 
     roots: list[RootReport] = field(default_factory=list)
@@ -60,6 +64,7 @@ class Examination:
     partitions: list[tuple[PartitionToExamine, PartitionReport]] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
     store: ObjectStore | None = None
+    purges: dict[tuple[bytes, int], int] = field(default_factory=dict)
 
     def all_findings(self) -> Iterator[Finding]:
         yield from self.findings
@@ -136,10 +141,20 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
 
 
 def examine_locked(
-    found: Examination, *, jobs: int, live: bool = False, tell: OnProgress = lambda *_: None
+    found: Examination,
+    *,
+    jobs: int,
+    live: bool = False,
+    tell: OnProgress = lambda *_: None,
+    changed: Collection[str] | None = None,
 ) -> None:
-    """Replace the results in `found` with those of a new check. Raises OSError, UnsupportedLogError."""
+    """Replace the results in `found` with those of a new check. Raises OSError, UnsupportedLogError.
+
+    Args:
+        changed: the directories to read again. Others are only read if their context has changed.
+    """
     disk, roots = OsDisk(), [root.path for root in found.roots]
+    known = {_context(t): one for t, one in found.partitions if changed is not None and t.path not in changed}
     for path in roots:
         _refuse_special_files(path)
     found.roots = [replace(examine_root(disk, root.path), lock=root.lock) for root in found.roots]
@@ -154,7 +169,10 @@ def examine_locked(
             [(TopicPartition(q.topic, q.partition), q.path) for q in targets if not _is_future(q)]
         )
     )
-    _examine_all(targets, found, jobs, tell)
+    _examine_all([one for one in targets if _context(one) not in known], found, jobs, tell)
+    note_tiers(found, found.partitions)
+    known |= {_context(target): report for target, report in found.partitions}
+    found.partitions = [(target, known[_context(target)]) for target in targets]
     if found.cluster.image is not None and found.cluster.image.features:
         # The metadata replays without them.
         for findings in [root.findings for root in found.roots] + [
@@ -176,6 +194,25 @@ def examine_locked(
         # A log that is in another directory has moved.
         elsewhere = {f"{root.path}/{target.name}" for target, _ in found.partitions}
         root.findings = [f for f in root.findings if f.kind != "missing-log" or f.file not in elsewhere]
+
+
+def _context(target: PartitionToExamine) -> object:
+    return (
+        target.path, target.topic_id, target.compacted, target.log_start_offset, target.recovery_point,
+        target.last_run,
+    )  # fmt: skip
+
+
+def note_tiers(found: Examination, partitions: Sequence[tuple[PartitionToExamine, PartitionReport]]) -> None:
+    """Set `tier_doubt`. A broker of a cluster has no metadata on its disk, but lists its tiered topics."""
+    names, ids = set(tiered_topics(found.cluster.image) if found.cluster.image else ()), set[str]()
+    for root in found.roots if found.cluster.image is None else ():
+        with suppress(CheckpointError):
+            ids.update(read_lines(OsDisk(), f"{root.path}/{TIERED_TOPICS_FILE}") or ())
+    for target, report in partitions:
+        may_be_listed = uuid_text(report.topic_id) in ids if report.topic_id else bool(ids)
+        if target.topic in names or (may_be_listed and target.topic != METADATA_TOPIC):
+            report.tier_doubt = "repeat this command with --remote-url, which takes them from there"
 
 
 def _is_future(target: PartitionToExamine) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 
 from barnabas.storage.batch_repair import Patch as Patch  # noqa: PLC0414 - re-exported
 from barnabas.storage.loading.verdict import Evidence, Verdict
-from barnabas.storage.repair.survey import LOG_START
+from barnabas.storage.repair.survey import LOG_START, NO_END
 
 FINDINGS_PER_PARTITION_MAX = 10_000
 """Bounds the memory used when a disk returns garbage."""
@@ -67,6 +67,10 @@ class Loss:
     records: int = 0
     size_bytes: int = 0
     hidden_records: int = 0
+
+    @property
+    def offsets(self) -> range:
+        return range(self.first_offset, NO_END if self.records < 0 else self.last_offset + 1)
 
     @property
     def is_nothing(self) -> bool:
@@ -144,7 +148,9 @@ class PartitionReport:
         epochs: (leader epoch, first offset) as the batches have them.
         evidence, verdict: as startup would have them if it read everything; None for a running broker.
         readable: False after an I/O error, in which case the offsets are unknown.
-        has_remote_tier: the named store has its manifest. A higher log start would delete records there.
+        has_remote_tier: the named store has its manifest. A higher log start would hide records there.
+        tier_doubt: for a tiered log whose manifest was not found, what the operator should do.
+        hidden: the offsets that the remote tier has below the log start offset, and that nobody has deleted.
     """
 
     path: str
@@ -164,6 +170,8 @@ class PartitionReport:
     evidence: Evidence | None = None
     verdict: Verdict | None = None
     has_remote_tier: bool = False
+    tier_doubt: str = ""
+    hidden: range = range(0)
 
     def add(self, finding: Finding) -> None:
         """Add a finding, or only count it if the limit is reached."""

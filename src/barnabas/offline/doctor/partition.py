@@ -311,7 +311,8 @@ class _Examination:
         sizes = (
             {} if target.live else {n: disk.size(file_stem(target.path, n) + LOG_SUFFIX) for n in files.bases}
         )
-        self._gone = gone_segments(log_notes.read_segments(disk, target.path), sizes, files.names)
+        notes = [] if self._evidence.has_outdated_notes else log_notes.read_segments(disk, target.path)
+        self._gone = gone_segments(notes, sizes, files.names)
         self._markers = LostMarkers(disk, target.path, names, self._producers, is_clean=self._evidence.clean)
         self._hidden_by_cut = self._hole_end = 0
         self._ends: list[SegmentEnd] = []

@@ -1,6 +1,6 @@
-"""Decides what a repair does to one partition, from its findings and the mode that the operator chose.
+"""Turns a partition's findings, and what `losses.give_up` decides about them, into changes to its files.
 
-Only `drop-batches` and `truncate` give up records, and only `truncate` lets an offset be used again.
+Only `truncate` lets an offset be used again.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Patch, Severity
+from barnabas.offline.doctor.losses import Objection, give_up, losses_of
 from barnabas.offline.doctor.overlaps import is_overlap
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.offline.doctor.rewriting import SegmentRewrite
@@ -72,19 +73,22 @@ def plan_repair(
     recover: bool = False,
     batches: Batches | None = None,
     scope: Scope = UNLIMITED,
+    objections: Sequence[Objection] = (),
+    is_older: bool | None = None,
 ) -> Plan | None:
-    """Return the repairs for a partition, or None if it needs none. Raises OSError.
+    """Return the repairs for a partition, or None if it needs none. Raises OSError, CannotRepairError.
 
     Args:
         recover: also rebuild an intact log.
         batches: from another copy, for ranges that this one has lost.
+        is_older: the result of `is_older_copy`, if it is known.
     """
     if not scope.has(target.name):
         if not recover:
             return None
-        mode = "lossless"
+        mode, is_older = "lossless", False
     verdict, findings = report.verdict, report.findings
-    batches, deleted_to = batches or {}, report.evidence.deleted_to if report.evidence else 0
+    batches = batches or {}
     is_foreign = (
         any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
     )
@@ -92,11 +96,20 @@ def plan_repair(
     if verdict is None or needs_operator or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
-    losses = _losses_at_the_ends(target, report, batches, scope if mode == "drop-batches" else None)
-    has_work = (
-        batches or any(f.kind == MISSING_START for f in losses) or any(f.starts_repair for f in fixable)
-    )
-    if not (recover or has_work or verdict.state is State.DAMAGED):
+    if mode == "lossless" and (is_older_copy(disk, target, report) if is_older is None else is_older):
+        mode, is_older = "drop-batches", True
+    given_up = give_up((target, report), mode, scope, batches, objections)
+    losses = [
+        one
+        for one in sorted(losses_of(report), key=lambda one: one.offset or 0)
+        if one.loss.first_offset in batches or one.severity is Severity.DAMAGE
+        # A replica opens without its first offsets.
+        if one.loss.first_offset in batches
+        or one in given_up
+        or one.kind != MISSING_START
+        or not target.keeps_start
+    ]
+    if not (recover or losses or any(f.starts_repair for f in fixable) or verdict.state is State.DAMAGED):
         return None
     plan = Plan(target=target, report=report, set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE])
     if any(finding.kind == "partition-metadata" for finding in fixable):
@@ -108,40 +121,24 @@ def plan_repair(
     changes = _Changes(disk, plan, segments, batches)
     if target.keeps_start and segments:  # the indexes of lost first segments would keep it from opening
         plan.set_aside += _indexes_before(disk, target.path, base_offset_of(segments[0]))
-    losses += [finding for finding in report.damage if finding.severity is Severity.DAMAGE]
-    is_older = is_older_copy(disk, target, report)
-    plan.is_older_copy = mode == "lossless" and is_older and any(f.offset not in batches for f in losses)
+    plan.is_older_copy = bool(is_older and given_up)
     if target.topic == METADATA_TOPIC:
         losses = changes.restart_at_snapshot(losses)
-    if mode == "truncate":
-        changes.truncate(losses)
-    else:
-        may_drop = mode == "drop-batches" and target.topic != METADATA_TOPIC
-        may_drop |= plan.is_older_copy
-        for loss in losses:
-            is_given_up = may_drop and scope.may_drop(loss, deleted_to)
-            if not ((is_given_up or loss.loss.first_offset in changes.batches) and changes.drop(loss)):
-                plan.rebuild = False
+    for loss in losses:
+        is_taken = loss.loss.first_offset in batches
+        if mode == "truncate" and loss in given_up and loss.kind != MISSING_START:
+            changes.truncate(loss, max(one.loss.last_offset for one in losses))
+            break
+        if not ((is_taken or loss in given_up) and changes.drop(loss)):
+            plan.rebuild = False
     changes.finish(fixable)
-    return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None
-
-
-def _losses_at_the_ends(
-    target: PartitionToExamine, report: PartitionReport, batches: Batches, to_drop: Scope | None
-) -> list[Finding]:
-    """Return the missing start and end that a repair must deal with.
-
-    A replica opens without its first offsets. It keeps asking the other replicas for them, unless a copy has
-    them or they are within `to_drop`.
-    """
-    losses, deleted_to = [], report.evidence.deleted_to if report.evidence else 0
-    for finding in (one for one in report.findings if one.kind in (MISSING_START, LOG_END)):
-        is_needed = finding.severity is Severity.DAMAGE
-        if finding.kind == MISSING_START and target.keeps_start:
-            is_needed &= to_drop is not None and to_drop.may_drop(finding, deleted_to)
-        if is_needed or finding.offset in batches:
-            losses.append(finding)
-    return losses
+    if report.hidden and plan.rebuild:
+        plan.log_start = report.hidden.start
+    if not (plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None):
+        return None
+    if report.topic_id is None and target.topic != METADATA_TOPIC:  # it has lost that with its segments
+        plan.topic_id = target.topic_id
+    return plan
 
 
 def is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> bool:
@@ -211,27 +208,17 @@ class _Changes:
             self._dropped.setdefault(loss.file, []).append(loss)
         return True
 
-    def truncate(self, losses: Sequence[Finding]) -> None:
-        """End the log at its first loss that no copy replaces. A missing start only moves the log start."""
+    def truncate(self, loss: Finding, last_lost: int) -> None:
+        """End the log at a loss."""
         plan = self._plan
-        for loss in sorted(losses, key=lambda one: one.offset or 0):
-            if loss.loss.first_offset in self.batches and self.drop(loss):
-                continue
-            if loss.kind == MISSING_START:
-                if not (plan.report.has_remote_tier and self.drop(loss)):
-                    plan.log_start = loss.loss.last_offset + 1
-                continue
-            if loss.kind != "log-end":
-                self._ends[loss.file] = loss.position or 0
-                plan.removed += [path for path in reversed(self._segments) if path > loss.file]
-            # The schema registry must see how many records are lost, or it issues their ids again.
-            last_offset = max(plan.report.written_end_offset - 1, *(one.loss.last_offset for one in losses))
-            rest = replace(
-                loss, fix=Fix.DROP, end=loss.position, loss=replace(loss.loss, last_offset=last_offset)
-            )
-            if plan.target.topic != _SCHEMAS_TOPIC or not self.drop(rest):
-                plan.known_end = loss.offset
-            return
+        if loss.kind != LOG_END:
+            self._ends[loss.file] = loss.position or 0
+            plan.removed += [path for path in reversed(self._segments) if path > loss.file]
+        # The schema registry must see how many records are lost, or it issues their ids again.
+        whole = replace(loss.loss, last_offset=max(plan.report.written_end_offset - 1, last_lost))
+        rest = replace(loss, fix=Fix.DROP, end=loss.position, loss=whole)
+        if plan.target.topic != _SCHEMAS_TOPIC or not self.drop(rest):
+            plan.known_end = loss.offset
 
     def restart_at_snapshot(self, losses: list[Finding]) -> list[Finding]:
         """Let the metadata log begin at its newest snapshot if that covers any loss; return the others."""

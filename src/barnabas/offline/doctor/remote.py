@@ -1,27 +1,32 @@
 """Checks that tiered storage holds, intact, what is no longer on the local disk. Writes nothing."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
-from barnabas.metadata.takeover import tiered_topics
-from barnabas.offline.doctor.examination import Examination
+from barnabas.offline.doctor.examination import Examination, examine_locked, note_tiers
 from barnabas.offline.doctor.findings import (
     MISSING_START,
     REMOTE_OBJECT,
     Finding,
+    Fix,
     Loss,
     PartitionReport,
     Severity,
 )
-from barnabas.offline.doctor.partition import PartitionToExamine
+from barnabas.offline.doctor.losses import Partition
+from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.leader_epochs import EpochEntry, LeaderEpochs
+from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.repair.survey import NO_END
 from barnabas.system.disk import OsDisk
 from barnabas.tiered.history import History
 from barnabas.tiered.layout import SNAPSHOT_NAME, RemoteSegment, topic_prefix
 from barnabas.tiered.objects import PartitionObjects
+from barnabas.tiered.purges import read_purges
 from barnabas.tiered.store import CorruptObjectError, ObjectStore
 
 
@@ -31,21 +36,94 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
     Raises:
         StoreError: the store is unavailable.
     """
-    image, found.store = found.cluster.image, store
-    tiered = set(tiered_topics(image)) if image else set()
+    found.store = store
+    for root in found.roots if store else ():
+        found.purges |= read_purges(OsDisk(), root.path)
     for target, report in found.partitions:
-        is_tiered = target.topic in tiered
-        if store is None and is_tiered:
+        if store is None and report.tier_doubt and found.cluster.image:
             report.add(_note(report, "has a remote tier, which is only checked with --remote-url"))
-        # A broker of a cluster has no metadata on its disk, so there the store says which topics are tiered.
-        elif (is_tiered or image is None) and (objects := objects_of(found, target, report)):
-            try:
-                if is_tiered or objects.latest().sequence:
-                    report.add_all(_check_partition(objects, report, target.log_start_offset, jobs))
-            except CorruptObjectError as error:
-                report.add(
-                    _corruption(objects.prefix, error, target.log_start_offset, report.log_start_offset)
-                )
+        elif (history := compare_tier(found, target, report)) and (
+            objects := objects_of(found, target, report)
+        ):
+            report.add_all(_check_objects(objects, history, report, _served_from(target, report), jobs))
+
+
+def examine_again(found: Examination, *, jobs: int, changed: Collection[str] | None = None) -> None:
+    """Run `examine_locked` again, and keep the findings about remote objects. Raises OSError, StoreError."""
+    before = {report.path: report for _, report in found.partitions}
+    examine_locked(found, jobs=jobs, changed=changed)
+    for target, report in found.partitions:
+        if (earlier := before.get(report.path)) is not report:
+            of_objects = (REMOTE_OBJECT, "remote-tier")
+            report.add_all(one for one in (earlier.findings if earlier else ()) if one.kind in of_objects)
+            compare_tier(found, target, report)
+
+
+def examine_stand_in(found: Examination, target: PartitionToExamine, end: int) -> Partition:
+    """Examine a directory that takes the place of a log which reached `end`. Raises as `examine_again`."""
+    target = replace(
+        target, recovery_point=end, evidence=replace(target.evidence or Evidence(), known_end=end)
+    )
+    report = examine_partition(OsDisk(), target)
+    note_tiers(found, [(target, report)])
+    compare_tier(found, target, report)
+    return target, report
+
+
+def compare_tier(found: Examination, target: PartitionToExamine, report: PartitionReport) -> History | None:
+    """Add what its manifest shows about a log's start and end, and return its history. Raises StoreError."""
+    # A broker of a cluster has no metadata on its disk, so there the store says which topics are tiered.
+    if found.store is None or not (report.tier_doubt or found.cluster.image is None):
+        return None
+    if report.tier_doubt:
+        report.tier_doubt = "this store has no manifest of it, so check the URL, and its partition.metadata"
+    if (objects := objects_of(found, target, report)) is None:
+        return None
+    start = _served_from(target, report)
+    try:
+        if not target.keeps_start:
+            _extend_lost_end(objects, report)
+        history = history_of(objects, report)
+    except CorruptObjectError as error:
+        report.add(_corruption(objects.prefix, error, start, report.log_start_offset))
+        return None
+    if not (history.manifest.sequence or report.tier_doubt):
+        return None
+    purged_to = found.purges.get((report.topic_id or b"", target.partition), 0)
+    if report.segments and not target.live:
+        report.hidden = history.hidden(max(history.manifest.log_start_offset, purged_to), start)
+    if report.hidden:
+        cause = (
+            f"offsets {report.hidden[0]} to {report.hidden[-1]} are in the remote tier, but below the log "
+        )
+        cause += f"start offset {start}, and no purge is recorded; --repair lossless serves them again"
+        report.add(
+            Finding(
+                severity=Severity.DAMAGE,
+                kind="hidden-records",
+                file=report.path,
+                cause=cause,
+                fix=Fix.REBUILD,
+            )
+        )
+    compare_start(history, report, _served_from(target, report))
+    return history
+
+
+def _served_from(target: PartitionToExamine, report: PartitionReport) -> int:
+    """Return the log start offset, as it will be after a repair."""
+    if report.hidden:
+        return report.hidden.start
+    return report.evidence.deleted_to if report.evidence else target.log_start_offset
+
+
+def _extend_lost_end(objects: PartitionObjects, report: PartitionReport) -> None:
+    """Let a lost end cover all uploads, because after a crash the checkpoints can lag behind them."""
+    for number, one in enumerate(report.findings):
+        if one.severity is Severity.DAMAGE and one.loss.last_offset >= report.log_end_offset:
+            end = max(one.loss.offsets.stop, history_of(objects, report, NO_END).uploaded_end)
+            loss = replace(one.loss, last_offset=end - 1, records=end - one.loss.first_offset)
+            report.findings[number] = replace(one, loss=loss)
 
 
 def objects_of(
@@ -53,13 +131,15 @@ def objects_of(
 ) -> PartitionObjects | None:
     """Return where the store has a partition's objects; None without a store, or if its ids are unknown."""
     properties = found.cluster.properties.get(target.path.rpartition("/")[0])
-    if not (found.store and properties and report.topic_id and report.readable):
+    topic_id = report.topic_id or target.topic_id
+    if not (found.store and properties and topic_id and report.readable):
         return None
-    prefix = f"{topic_prefix(properties.cluster_id, report.topic_id)}{target.partition}/"
-    return PartitionObjects(found.store, prefix)
+    return PartitionObjects(
+        found.store, f"{topic_prefix(properties.cluster_id, topic_id)}{target.partition}/"
+    )
 
 
-def history_of(objects: PartitionObjects, report: PartitionReport) -> History:
+def history_of(objects: PartitionObjects, report: PartitionReport, end: int = 0) -> History:
     """Return the remote segments that belong to a log, also to an end that it has lost. Raises StoreError."""
     epochs = LeaderEpochs(f"{report.path}/{LEADER_EPOCH_FILE}")
     with suppress(CheckpointError):  # reported with the local files
@@ -69,8 +149,11 @@ def history_of(objects: PartitionObjects, report: PartitionReport) -> History:
         entries = []
     entries += [EpochEntry(*one) for one in report.epochs if one[0] > epochs.latest_epoch]
     lost = (one.loss for one in report.findings if one.severity is Severity.DAMAGE)
-    end = max([report.log_end_offset, *(loss.last_offset + 1 for loss in lost)])
-    return History(objects.latest(), entries, end)
+    end, manifest = max(end, report.log_end_offset, *(one.offsets.stop for one in lost)), objects.latest()
+    if entries and end > report.log_end_offset:  # an older copy does not know the epochs of what it lacks
+        later = [one for one in manifest.epochs if one.epoch > entries[-1].epoch]
+        entries += [EpochEntry(one.epoch, max(one.start_offset, report.log_end_offset)) for one in later]
+    return History(manifest, entries, end)
 
 
 def missing_between_tiers(history: History, report: PartitionReport, start: int) -> range:
@@ -86,6 +169,7 @@ def compare_start(history: History, report: PartitionReport, start: int) -> None
     """Report the first local segments as lost if they were not uploaded, and otherwise as tiered."""
     report.has_remote_tier = bool(history.manifest.sequence)
     if report.has_remote_tier:
+        report.tier_doubt = ""
         report.findings = [
             one for one in report.findings if one.kind != MISSING_START or one.severity is not Severity.NOTE
         ]
@@ -103,12 +187,10 @@ def compare_start(history: History, report: PartitionReport, start: int) -> None
         )
 
 
-def _check_partition(
-    objects: PartitionObjects, report: PartitionReport, start: int, jobs: int
+def _check_objects(
+    objects: PartitionObjects, history: History, report: PartitionReport, start: int, jobs: int
 ) -> Iterator[Finding]:
-    history, local_start = history_of(objects, report), report.log_start_offset
-    compare_start(history, report, start)
-    between = missing_between_tiers(history, report, start)
+    local_start, between = report.log_start_offset, missing_between_tiers(history, report, start)
     offset = start = max(start, history.log_start(local_start))
     segments = [segment for segment in history.segments if segment.end_offset > start]
     while (gap := history.copied_end(offset)) < local_start and gap not in between:

@@ -25,19 +25,14 @@ from barnabas.metadata.formatting import META_PROPERTIES, write_meta_properties
 from barnabas.offline.doctor.backup import LINKED_ENDINGS, Backup, free_name
 from barnabas.offline.doctor.backup_mark import BACKUP_FILE, unlist
 from barnabas.offline.doctor.batches import records_in
-from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport
+from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport, partitions_to_examine
 from barnabas.offline.doctor.examination import Examination
 from barnabas.offline.doctor.findings import CannotRepairError as CannotRepairError  # noqa: PLC0414 - re-exported
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
-from barnabas.offline.doctor.named_copy import NamedCopy
-from barnabas.offline.doctor.partition import (
-    EVERYTHING,
-    METADATA_TOPIC,
-    QUARANTINE,
-    PartitionToExamine,
-)
-from barnabas.offline.doctor.planning import Batches, Plan, plan_repair
-from barnabas.offline.doctor.remote_copy import downloaded_losses, examine_again, require_remote_tier
+from barnabas.offline.doctor.losses import Partition, losses_of, may_skip
+from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, QUARANTINE, PartitionToExamine
+from barnabas.offline.doctor.planning import Batches, Plan, is_older_copy, plan_repair
+from barnabas.offline.doctor.remote import examine_again, examine_stand_in
 from barnabas.offline.doctor.rewriting import (
     REBUILD_MARKER,
     TEMPORARY_SUFFIX,
@@ -45,12 +40,12 @@ from barnabas.offline.doctor.rewriting import (
     rewrite_segment,
 )
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
-from barnabas.offline.doctor.sources import stage_lost
+from barnabas.offline.doctor.sources import Staged, ask_sources, remove_staged
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
-from barnabas.storage.deletions import PendingDeletions
-from barnabas.storage.expiry_hold_file import HOLD_FILE, hold_notice, request_hold
+from barnabas.storage.deletions import PendingDeletions, remove_tree
+from barnabas.storage.expiry_hold_file import HOLD_FILE, WHOLE_BROKER, hold_notice, request_hold
 from barnabas.storage.loading.evidence import mark_suspect
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -63,14 +58,14 @@ from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
 from barnabas.storage.quarantine import quarantine
 from barnabas.storage.repair.quarantined import old_log, put_back
 from barnabas.storage.repair.ranges import STAGED_SUFFIX
-from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
+from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, OsDisk
-from barnabas.system.file_calls import give_to_directory_owners, literal
+from barnabas.system.file_calls import create_for_directory_owner, give_to_directory_owners, literal
 from barnabas.tiered.store import StoreError
 
-Partitions = Sequence[tuple[PartitionToExamine, PartitionReport]]
+Partitions = Sequence[Partition]
 
 _BYTES_MAX = 2**31 - 1
 _PARTS_SHOWN_MAX = 10
@@ -103,11 +98,13 @@ class Repaired:
     def record(self, path: str, what: str) -> None:
         self.actions.append(Action(path=path, what=what))
 
-    def hold_expiry(self, disk: Disk, root: str) -> None:
-        """Keep what is about to be put back from expiring at the next startup. Raises OSError."""
-        if all(action.path != f"{root}/{HOLD_FILE}" for action in self.actions):
-            path = request_hold(disk, root)
-            self.record(path, hold_notice(path))
+    def hold_expiry(self, disk: Disk, root: str, name: str = WHOLE_BROKER) -> None:
+        """Keep a partition that is about to get older records from expiring. Raises OSError."""
+        path = f"{root}/{HOLD_FILE}"
+        name = WHOLE_BROKER if name == f"{METADATA_TOPIC}-0" else name  # older configs apply to all
+        if Action(path=path, what=hold_notice(path, name)) not in self.actions:
+            create_for_directory_owner(f"{path}.tmp")  # the file can keep an old modification time
+            self.record(request_hold(disk, root, name), hold_notice(path, name))
 
 
 def repair(
@@ -121,6 +118,7 @@ def repair(
     scope: Scope = UNLIMITED,
     copies: Mapping[str, str] | None = None,
     jobs: int = 1,
+    trusts_copies: bool = False,
 ) -> Repaired:
     """Back up the affected files, then apply the repairs that `mode` allows.
 
@@ -133,80 +131,30 @@ def repair(
         continued: directories whose log continues from its quarantine, although no copy was interrupted.
         copies: by partition directory, a copy of it that may have its lost batches.
         jobs: how many processes examine the result.
+        trusts_copies: take their compacted batches without proof.
 
     Raises:
         CannotRepairError, OSError, StoreError: the repair failed. The error's notes list its changes so far.
     """
-    disk = OsDisk()
-    done, staged = Repaired(), dict(batches or {})
-    if mode == "drop-batches" and any(report.has_remote_tier for _, report in found.partitions):
-        # What is left to drop, and which transactions that cuts, shows only once the remote part is back.
-        done = replace(repair(found, mode="lossless", backup_to=backup_to, scope=scope, jobs=jobs), left=0)
+    run = _Repair(found, backup_to, scope, jobs, copies or {}, trusts_copies)
     try:
-        if _repair_metadata(disk, found, mode, backup_to, done, scope=scope):
-            examine_again(found, jobs=1)  # the topics' ids and configs are known now
-        if _put_back(disk, found, continued, backup_to, done, scope=scope):
-            examine_again(found, jobs=1)
-        for target, report in found.partitions:
-            copy = (copies or {}).get(target.path)
-            if not copy and (target.path in staged or mode == "truncate" or not scope.has(target.name)):
-                staged.setdefault(target.path, {})
-                continue
-            _stage(disk, found, (target, report), copy, staged, mode=mode, scope=scope, done=done)
-        for root in found.roots:
-            with changing(root.path, backup_to, done) as backup:
-                mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
-                modes = {
-                    target.path: "drop-batches" if target.path == restored else mode for target, _ in mine
-                }
-                needed = {
-                    target.path: plan_repair(
-                        disk, target, report, modes[target.path], batches=staged[target.path], scope=scope
-                    )
-                    for target, report in mine
-                }
-                _repair_root(disk, found, root, needed, backup, mode, done, scope)
+        run.repair_metadata(mode)
+        run.put_back(continued)
+        older = {
+            t.path for t, one in found.partitions if mode == "lossless" and is_older_copy(run.disk, t, one)
+        } - {restored}
+        if found.store is not None and (mode == "drop-batches" or restored or older):
+            # What is left to drop, and which transactions that cuts, shows only once the remote part is back.
+            _Repair(found, backup_to, scope, jobs, done=run.done).repair_logs("lossless", only_tiered=True)
+        run.repair_logs(mode, batches or {}, older, restored)
     except (CannotRepairError, OSError, StoreError) as error:
-        for action in done.actions:
+        for action in run.done.actions:
             error.add_note(f"{action.path}: {action.what}")
-        for copy in done.copies:
+        for copy in run.done.copies:
             error.add_note(f"the original files are in {copy}; repair again before you start the broker")
         raise
-    finally:
-        _remove_staged(disk, staged.values())
-    if done.copies:
-        examine_again(found, jobs=jobs)
-    done.left += sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
-    return done
-
-
-def _stage(
-    disk: Disk,
-    found: Examination,
-    partition: tuple[PartitionToExamine, PartitionReport],
-    copy: str | None,
-    staged: dict[str, Batches],
-    *,
-    mode: str,
-    scope: Scope,
-    done: Repaired,
-) -> None:
-    """Add to `staged` a log's lost batches from its quarantine, the remote tier and a named copy."""
-    target, report = partition
-    with downloaded_losses(disk, found, target, report) as remote:
-        staged[target.path] = taken = stage_lost(disk, found, target, report, copy, remote=remote)
-        for source in filter(None, (remote, copy)):
-            named = NamedCopy(disk, found, partition, source, taken, is_remote=source == remote)
-            named.take_rest(mode, scope, done.record)
-    if mode == "drop-batches" and not scope.offsets:
-        require_remote_tier(disk, found, target, report, taken)
-
-
-def _remove_staged(disk: Disk, staged: Collection[Batches]) -> None:
-    for path, _, _ in (one for lost in staged for places in lost.values() for one in places):
-        with suppress(OSError):
-            if path.endswith(STAGED_SUFFIX):
-                disk.unlink(path)
+    run.done.left += sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
+    return run.done
 
 
 @contextmanager
@@ -240,154 +188,228 @@ def create_backup(backup: Backup) -> None:
         ) from error
 
 
-def _repair_metadata(
-    disk: Disk, found: Examination, mode: str, backup_to: str | None, done: Repaired, *, scope: Scope
-) -> bool:
-    """Repair what keeps the metadata from being read, on which other repairs depend. True if anything was."""
-    before = len(done.actions)
-    for path, properties in found.cluster.right_properties.items():
-        with changing(path, backup_to, done) as backup:
-            create_backup(backup)
-            backup.keep(f"{path}/{META_PROPERTIES}")
-            write_meta_properties(disk, path, properties)
-            done.record(f"{path}/{META_PROPERTIES}", "written with the ids of the metadata")
-    for target, report in found.partitions if found.cluster.image is None else ():
-        if target.topic == METADATA_TOPIC and (plan := plan_repair(disk, target, report, mode, scope=scope)):
-            (root,) = (one for one in found.roots if one.path == os.path.dirname(target.path))
-            with changing(root.path, backup_to, done) as backup:
-                _back_up(disk, root, [plan], (), backup)
-                _mark_rebuild(disk, plan.target, plan.report)
-                _apply(disk, root, plan, {}, backup, done)
-    return len(done.actions) > before
+@dataclass(slots=True)
+class _Repair:
+    """The steps of a repair. Each ends by examining again the logs in `changed`."""
 
+    found: Examination
+    backup_to: str | None
+    scope: Scope
+    jobs: int
+    copies: Mapping[str, str] = field(default_factory=dict)
+    trusts_copies: bool = False
+    done: Repaired = field(default_factory=Repaired)
+    disk: Disk = field(default_factory=OsDisk)
+    changed: set[str] = field(default_factory=set)
 
-def _put_back(
-    disk: Disk,
-    found: Examination,
-    continued: Collection[str],
-    backup_to: str | None,
-    done: Repaired,
-    *,
-    scope: Scope,
-) -> bool:
-    """Put back the quarantined segments that reach further than their log. True if any were."""
-    before = len(done.actions)
-    for target, report in found.partitions:
-        wanted = (one for one in report.findings if one.kind == QUARANTINE)
-        if scope.has(target.name) and any(
-            one.fix is Fix.REBUILD or target.path in continued for one in wanted
-        ):
-            with changing(os.path.dirname(target.path), backup_to, done) as backup:
+    def _read_back(self) -> None:
+        if self.changed:
+            examine_again(self.found, jobs=self.jobs, changed=self.changed)
+            self.changed = set()
+
+    def repair_metadata(self, mode: str) -> None:
+        """Repair what keeps the metadata from being read, on which other repairs depend."""
+        disk, found, done = self.disk, self.found, self.done
+        for path, properties in found.cluster.right_properties.items():
+            with changing(path, self.backup_to, done) as backup:
                 create_backup(backup)
-                _keep_files(disk, target.path, backup)
-                backup.sync()
-                done.hold_expiry(disk, os.path.dirname(target.path))
-                old = old_log(disk, target.path, is_compacted=target.compacted)
-                for path, _ in old.values():
-                    if os.stat(literal(path)).st_nlink > 1:  # an earlier repair's backup has it too
-                        rewrite_segment(disk, SegmentRewrite(path=path))
-                end = put_back(disk, target.path, old)
-                done.record(target.path, f"offsets {min(old)} to {end - 1} put back from the quarantine")
-    return len(done.actions) > before
+                backup.keep(f"{path}/{META_PROPERTIES}")
+                write_meta_properties(disk, path, properties)
+                done.record(f"{path}/{META_PROPERTIES}", "written with the ids of the metadata")
+            self.changed.add(path)
+        for target, report in found.partitions if found.cluster.image is None else ():
+            if target.topic == METADATA_TOPIC and (
+                plan := plan_repair(disk, target, report, mode, scope=self.scope)
+            ):
+                (root,) = (one for one in found.roots if one.path == os.path.dirname(target.path))
+                with changing(root.path, self.backup_to, done) as backup:
+                    _back_up(disk, root, [plan], (), backup)
+                    _mark_rebuild(disk, plan.target, plan.report)
+                    self._apply(root, plan, {}, backup)
+        self._read_back()
 
-
-def _repair_root(  # noqa: PLR0917 - called once
-    disk: Disk,
-    found: Examination,
-    root: RootReport,
-    needed: Mapping[str, Plan | None],
-    backup: Backup,
-    mode: str,
-    done: Repaired,
-    scope: Scope,
-) -> None:
-    mine = [(target, report) for target, report in found.partitions if target.path in needed]
-    of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
-    missing = [finding for finding in root.findings if finding.kind == "missing-log" and mode != "lossless"]
-    missing = [one for one in missing if scope.has(os.path.basename(one.file)) and not scope.offsets]
-    unlisted = {
-        one.file
-        for one in root.findings
-        if one.kind == BACKUP_FILE and mode != "lossless" and not scope.offsets
-        if scope.has(os.path.basename(os.path.dirname(one.file)))
-    }
-    if not (of_root or missing or unlisted or any(needed.values())):
-        return
-    plans = [
-        plan
-        for target, report in mine
-        if (
-            plan := needed[target.path]
-            or plan_repair(
-                disk, target, report, mode, recover=_needs_full_recovery(target, report), scope=scope
+    def put_back(self, continued: Collection[str]) -> None:
+        """Put back the quarantined segments that reach further than their log."""
+        disk, done = self.disk, self.done
+        for target, report in self.found.partitions:
+            wanted = (
+                one.fix is Fix.REBUILD or target.path in continued
+                for one in report.findings
+                if one.kind == QUARANTINE
             )
-        )
-    ]
-    points = _recovery_points(root, mine)
-    _back_up(disk, root, plans, of_root, backup)
-    _drop_invalid_log_starts(disk, root, mine, done)
-    planned = {plan.target.path for plan in plans if plan.rebuild}
-    for target, report in mine:
-        # The raised recovery points and the loss of the clean shutdown marker must hide nothing.
-        # Where neither changes the verdict, a log that was not named stays online if it was.
-        point = points.get(TopicPartition(target.topic, target.partition))
-        is_left_alone = not scope.has(target.name) and point is not None and point == target.recovery_point
-        is_damaged = report.verdict is not None and report.verdict.state is State.DAMAGED
-        if target.path in planned or (is_damaged and not is_left_alone):
-            _mark_rebuild(disk, target, report)
-    for plan in filter(_is_changed, plans):
-        reset_cleaner(disk, root, plan.target)
-    _write_recovery_points(disk, root, points)
-    _remove_clean_marker(disk, root)
-    for plan in plans:
-        _apply(disk, root, plan, points, backup, done)
-        done.left += plan.is_older_copy
-    for finding in of_root:
-        if finding.fix is Fix.SET_ASIDE and os.path.exists(literal(finding.file)):
-            backup.move(finding.file)
-            done.record(finding.file, f"moved to {backup.target}")
-        root.findings.remove(finding)
-    _give_up_missing_logs(disk, found, root, missing, points, done, keeps_offsets=mode != "truncate")
-    _write_checkpoints(disk, found, root, done, points=points, reported={f.file for f in of_root})
-    unlisted.update(one.file for one in of_root)
-    unlist(disk, root.path, lambda path: path in unlisted or os.path.dirname(path) == root.path)
+            if self.scope.has(target.name) and any(wanted):
+                with changing(os.path.dirname(target.path), self.backup_to, done) as backup:
+                    create_backup(backup)
+                    _keep_files(disk, target.path, backup)
+                    backup.sync()
+                    done.hold_expiry(disk, os.path.dirname(target.path), target.name)
+                    old = old_log(disk, target.path, is_compacted=target.compacted)
+                    for path, _ in old.values():
+                        if os.stat(literal(path)).st_nlink > 1:  # an earlier repair's backup has it too
+                            rewrite_segment(disk, SegmentRewrite(path=path))
+                    end = put_back(disk, target.path, old)
+                    done.record(target.path, f"offsets {min(old)} to {end - 1} put back from the quarantine")
+                self.changed.add(target.path)
+        self._read_back()
+
+    def repair_logs(
+        self,
+        mode: str,
+        batches: Mapping[str, Batches] | None = None,
+        older: Collection[str] = (),
+        restored: str | None = None,
+        *,
+        only_tiered: bool = False,
+    ) -> None:
+        """Plan the repair of every log, so that a refusal changes nothing, and then apply the plans."""
+        found, plans, created = self.found, dict[str, Plan](), list[str]()
+        staged = {
+            path: {first: list(at) for first, at in one.items()} for path, one in (batches or {}).items()
+        }
+        try:
+            self._create_missing(created)
+            for target, report in found.partitions:
+                if not self.scope.has(target.name) or (
+                    only_tiered and not (report.has_remote_tier and losses_of(report))
+                ):
+                    continue
+                own_mode = "drop-batches" if target.path == restored else mode
+                is_new = target.path in created and mode != "lossless" and not self.scope.offsets
+                own = staged.setdefault(target.path, {})
+                if plan := self._plan(
+                    (target, report), own_mode, own, is_older=target.path in older, recover=is_new
+                ):
+                    plans[target.path] = plan
+            self._remove_unused([path for path in created if path not in plans])
+            for root in found.roots if plans or not only_tiered else ():
+                with changing(root.path, self.backup_to, self.done) as backup:
+                    self._repair_root(root, plans, backup, mode)
+        finally:
+            remove_staged(self.disk, staged.values())
+            self._remove_unused(
+                [path for path in created if self.disk.is_dir(path) and not self.disk.list_dir(path)]
+            )
+        self._read_back()
+
+    def _create_missing(self, created: list[str]) -> None:
+        """Let an empty directory stand for each missing log. It has lost what any checkpoint shows."""
+        for root in self.found.roots:
+            ends: dict[str, int] = {}
+            for one in root.findings:
+                name = os.path.basename(one.file)
+                if one.kind == "missing-log" and self.scope.has(name):
+                    ends[one.file] = max(ends.get(one.file, 0), one.loss.records)
+                    self.disk.make_dir(one.file)
+            created += ends
+            targets = partitions_to_examine(
+                self.disk, replace(root, findings=[]), self.found.cluster, live=False
+            )
+            for target in (one for one in (targets if ends else ()) if one.path in ends):
+                points = root.offsets.setdefault(checkpoint_file.RECOVERY_POINT_FILE, {})
+                points[TopicPartition(target.topic, target.partition)] = ends[target.path]
+                self.found.partitions.append(examine_stand_in(self.found, target, ends[target.path]))
+
+    def _remove_unused(self, paths: Collection[str]) -> None:
+        self.found.partitions = [one for one in self.found.partitions if one[0].path not in paths]
+        for path in paths:
+            remove_tree(self.disk, path)
+
+    def _plan(
+        self, partition: Partition, mode: str, staged: Staged, *, is_older: bool, recover: bool
+    ) -> Plan | None:
+        (target, report), copy = partition, self.copies.get(partition[0].path)
+        may_split = partial(may_skip, partition, "drop-batches" if is_older else mode, self.scope)
+        with ask_sources(
+            self.disk, self.found, partition, staged, may_split, copy=copy, is_trusted=self.trusts_copies
+        ) as sources:
+            plan = plan_repair(
+                self.disk, target, report, mode, recover=recover, batches=staged, scope=self.scope,
+                objections=[source.objection for source in sources], is_older=is_older,
+            )  # fmt: skip
+        for source in sources:
+            self.changed.add(target.path)  # it has changed the findings
+            for text in source.declined():
+                self.done.record(source.name, text)
+        return plan
+
+    def _repair_root(self, root: RootReport, needed: Mapping[str, Plan], backup: Backup, mode: str) -> None:
+        disk, scope, done = self.disk, self.scope, self.done
+        mine = [pair for pair in self.found.partitions if os.path.dirname(pair[0].path) == root.path]
+        of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
+        unlisted = {
+            one.file
+            for one in root.findings
+            if one.kind == BACKUP_FILE and mode != "lossless" and not scope.offsets
+            if scope.has(os.path.basename(os.path.dirname(one.file)))
+        }
+        if not (of_root or unlisted or any(target.path in needed for target, _ in mine)):
+            return
+        self.changed.add(root.path)
+        plans: list[Plan] = []
+        for target, report in mine:
+            plan = needed.get(target.path)
+            if plan is None and _needs_full_recovery(target, report):
+                plan = plan_repair(disk, target, report, "lossless", recover=True, is_older=False)
+            plans += filter(None, [plan])
+        points = _recovery_points(root, mine)
+        _back_up(disk, root, plans, of_root, backup)
+        _drop_invalid_log_starts(disk, root, mine, done)
+        planned = {plan.target.path for plan in plans if plan.rebuild}
+        for target, report in mine:
+            # The raised recovery points and the loss of the clean shutdown marker must hide nothing.
+            # Where neither changes the verdict, a log that was not named stays online if it was.
+            point = points.get(TopicPartition(target.topic, target.partition))
+            is_left_alone = (
+                not scope.has(target.name) and point is not None and point == target.recovery_point
+            )
+            is_damaged = report.verdict is not None and report.verdict.state is State.DAMAGED
+            if target.path in planned or (is_damaged and not is_left_alone):
+                _mark_rebuild(disk, target, report)
+        for plan in filter(_is_changed, plans):
+            reset_cleaner(disk, root, plan.target)
+        _write_recovery_points(disk, root, points)
+        _remove_clean_marker(disk, root)
+        for plan in plans:
+            self._apply(root, plan, points, backup)
+            done.left += plan.is_older_copy
+        for finding in of_root:
+            if finding.fix is Fix.SET_ASIDE and os.path.exists(literal(finding.file)):
+                backup.move(finding.file)
+                done.record(finding.file, f"moved to {backup.target}")
+        _write_checkpoints(disk, self.found, root, done, points=points, reported={f.file for f in of_root})
+        unlisted.update(one.file for one in of_root)
+        unlist(disk, root.path, lambda path: path in unlisted or os.path.dirname(path) == root.path)
+
+    def _apply(self, root: RootReport, plan: Plan, points: dict[TopicPartition, int], backup: Backup) -> None:
+        disk, done, target = self.disk, self.done, plan.target
+        key = TopicPartition(target.topic, target.partition)
+        self.changed.add(target.path)
+        if plan.puts_back:
+            done.hold_expiry(disk, root.path, target.name)
+        _change_files(disk, plan, backup, done)
+        if plan.known_end is not None or (plan.report.hidden and plan.rebuild):
+            with suppress(FileNotFoundError):  # it has the higher offsets
+                disk.unlink(f"{target.path}/{log_notes.SYNCED_FILE}")
+        if plan.known_end is not None:
+            if key in points:
+                points[key] = min(points[key], plan.known_end)
+                _write_recovery_points(disk, root, points)
+            done.record(target.path, f"ends at offset {plan.known_end}; later offsets will be used again")
+        if plan.log_start is not None and target.topic != METADATA_TOPIC:
+            set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, plan.log_start)
+            done.record(target.path, f"starts at offset {plan.log_start}")
+        if plan.rebuild:
+            end = _rebuild(disk, root, plan, points.get(key), done)
+            plan.report.log_end_offset, plan.report.verdict = end, None  # for `_write_checkpoints`
+            if key in points:
+                points[key] = end
+        unlist(disk, root.path, partial(_has_changed, disk, plan))
 
 
 def _is_changed(plan: Plan) -> bool:
     verdict, evidence = plan.report.verdict, plan.report.evidence
     is_misfit = verdict is not None and evidence is not None and evidence.known_end != verdict.end
     return bool(plan.rewrites or plan.removed) or is_misfit
-
-
-def _apply(  # noqa: PLR0917 - two callers
-    disk: Disk,
-    root: RootReport,
-    plan: Plan,
-    points: dict[TopicPartition, int],
-    backup: Backup,
-    done: Repaired,
-) -> None:
-    target = plan.target
-    key = TopicPartition(target.topic, target.partition)
-    if plan.puts_back:
-        done.hold_expiry(disk, root.path)
-    _change_files(disk, plan, backup, done)
-    if plan.known_end is not None:
-        with suppress(FileNotFoundError):
-            disk.unlink(f"{target.path}/{log_notes.SYNCED_FILE}")
-        if key in points:
-            points[key] = min(points[key], plan.known_end)
-            _write_recovery_points(disk, root, points)
-        done.record(target.path, f"ends at offset {plan.known_end}; later offsets will be used again")
-    if plan.log_start is not None and target.topic != METADATA_TOPIC:
-        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, plan.log_start)
-        done.record(target.path, f"starts at offset {plan.log_start}")
-    if plan.rebuild:
-        end = _rebuild(disk, root, plan, points.get(key), done)
-        plan.report.log_end_offset, plan.report.verdict = end, None  # for `_write_checkpoints`
-        if key in points:
-            points[key] = end
-    unlist(disk, root.path, partial(_has_changed, disk, plan))
 
 
 def _has_changed(disk: Disk, plan: Plan, path: str) -> bool:
@@ -513,6 +535,9 @@ def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> Non
     for name in disk.list_dir(target.path):
         if name.endswith(TEMPORARY_SUFFIX) and name != REBUILD_MARKER:
             disk.unlink(f"{target.path}/{name}")  # left by an interrupted repair
+    if plan.topic_id is not None:
+        write_topic_id(disk, target.path, plan.topic_id)
+        done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
     for path in plan.set_aside:
         backup.move(path)
         done.record(path, f"moved to {backup.target}")
@@ -534,9 +559,6 @@ def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> Non
             # The batches have moved. Not earlier: Kafka truncates a corrupt segment that has no index.
             disk.unlink(index)
         done.record(rewrite.path, _rewrite_text(disk, rewrite))
-    if plan.topic_id is not None:
-        write_topic_id(disk, target.path, plan.topic_id)
-        done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
 
 
 def _evidence_after(plan: Plan, point: int | None, log_start: int) -> Evidence:
@@ -620,34 +642,6 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
         done.record(target.path, f"{truncated_bytes} bytes from offset {log.log_end_offset} on quarantined")
     done.record(target.path, "indexes, producer snapshots and leader epochs rebuilt")
     return log.log_end_offset
-
-
-def _give_up_missing_logs(  # noqa: PLR0917 - called once
-    disk: Disk,
-    found: Examination,
-    root: RootReport,
-    missing: Sequence[Finding],
-    points: dict[TopicPartition, int],
-    done: Repaired,
-    *,
-    keeps_offsets: bool,
-) -> None:
-    """Create each missing log empty, at the highest offset that a checkpoint has or else at 0."""
-    for path in sorted({finding.file for finding in missing}):
-        key = parse_name(os.path.basename(path))
-        assert key is not None
-        topic_id = found.cluster.topic_id(key.topic)
-        target = PartitionToExamine(path=path, topic=key.topic, partition=key.partition, topic_id=topic_id)
-        start = max(finding.loss.records for finding in missing if finding.file == path) * keeps_offsets
-        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, start)
-        disk.make_dir(path)
-        write_topic_id(disk, path, topic_id or b"")
-        disk.open(file_stem(path, start) + LOG_SUFFIX, create=True).close()
-        disk.sync_dir(path)
-        points[key] = start
-        found.partitions.append((target, PartitionReport(path=path, name=str(key), log_end_offset=start)))
-        done.record(path, f"created empty, at offset {start}")
-    root.findings = [finding for finding in root.findings if finding not in missing]
 
 
 def _write_checkpoints(

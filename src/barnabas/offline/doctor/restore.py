@@ -8,18 +8,18 @@ import errno
 import os
 import shutil
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from itertools import chain
 
 from barnabas.base.uuids import uuid_text
 from barnabas.offline.doctor.backup_mark import compare_files, listed_files
 from barnabas.offline.doctor.directory import RootReport, examine_root
-from barnabas.offline.doctor.examination import Examination, examine_locked
-from barnabas.offline.doctor.findings import MISSING_START, PartitionReport, Severity
-from barnabas.offline.doctor.partition import (
-    METADATA_TOPIC,
-    PartitionToExamine,
-    examine_partition,
-)
+from barnabas.offline.doctor.examination import Examination
+from barnabas.offline.doctor.findings import MISSING_START, Severity
+from barnabas.offline.doctor.losses import Partition, give_up, may_skip
+from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
+from barnabas.offline.doctor.remote import examine_again, examine_stand_in, history_of, objects_of
 from barnabas.offline.doctor.repair import (
     CannotRepairError,
     Repaired,
@@ -30,6 +30,7 @@ from barnabas.offline.doctor.repair import (
     set_offset,
 )
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
+from barnabas.offline.doctor.sources import Staged, ask_sources, remove_staged
 from barnabas.storage import log_notes
 from barnabas.storage.backup_marks import describe_file, incomplete_reason
 from barnabas.storage.checkpoints import checkpoint_file
@@ -39,10 +40,12 @@ from barnabas.storage.partition_directory import delete_name, parse_name, stray_
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.replacement import base_offset_of, segments_in
+from barnabas.storage.repair.survey import NO_END
 from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
 from barnabas.system.disk import Disk, OsDisk
+from barnabas.tiered.store import StoreError
 
 
 def restore_partition(found: Examination, copy: str, backup_to: str | None) -> Repaired:
@@ -61,24 +64,48 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
         raise CannotRepairError(reason)
     key = identify(disk, found, copy)
     root = _root_of(disk, found, key)
-    report = _examine_copy(disk, found, root, key, copy)
-    path = f"{root.path}/{key}"
+    target, report = _examine_copy(disk, found, root, key, copy)
+    path, unique = f"{root.path}/{key}", os.urandom(16).hex()
+    ends = [report.written_end_offset, *(offsets.get(key, 0) for offsets in root.offsets.values())]
+    for old in (old for one, old in found.partitions if one.path == path):
+        ends += [old.written_end_offset, (old.evidence and old.evidence.known_end) or 0]
+    incoming = replace(target, path=f"{root.path}/{delete_name(key, unique)}")  # startup would delete it
     with changing(root.path, backup_to, done) as backup:
-        create_backup(backup)
+        disk.make_dir(incoming.path)
+        try:
+            _copy_files(disk, copy, incoming.path)
+            if is_tiered := found.cluster.log_config(key.topic, ()).remote_storage_enable:
+                ends.append(_try_with_tier(disk, found, incoming, max(ends)))
+            create_backup(backup)
+        except (CannotRepairError, OSError, StoreError):
+            remove_tree(disk, incoming.path)
+            raise
         for name in root.offsets:
             backup.keep(f"{root.path}/{name}")
         backup.sync()
-        done.hold_expiry(disk, root.path)
-        _replace_directory(disk, found, root, key, report, done)
-    examine_locked(found, jobs=1)
+        done.hold_expiry(disk, root.path, target.name)
+        reset_cleaner(disk, root, target)
+        if disk.is_dir(path):  # after an interruption from here on, restore again
+            disk.rename(path, stray := f"{root.path}/{stray_name(key, unique)}")
+            done.record(path, f"renamed to {stray}, which may have the only copy of newer records")
+        start = max([report.log_start_offset, *(one.start_offset for one in read_epochs(disk, copy)[:1])])
+        if is_tiered:
+            start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
+        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, start)
+        set_offset(disk, root, checkpoint_file.RECOVERY_POINT_FILE, target, max(ends))
+        disk.rename(incoming.path, path)
+        disk.sync_dir(root.path)
+        done.record(path, f"restored from {copy}, with offsets {start} to {report.written_end_offset - 1}")
+    examine_again(found, jobs=1, changed=[path])
     repaired = repair(found, mode="lossless", backup_to=backup_to, restored=path)
-    repaired.actions[:0], repaired.copies[:0] = done.actions, done.copies
+    repaired.actions = list(dict.fromkeys(done.actions + repaired.actions))
+    repaired.copies[:0] = done.copies
     return repaired
 
 
 def _examine_copy(
     disk: Disk, found: Examination, root: RootReport, key: TopicPartition, copy: str
-) -> PartitionReport:
+) -> Partition:
     """Check a copy against its own notes and its backup's list.
 
     Raises:
@@ -104,7 +131,7 @@ def _examine_copy(
         is_start_lost = one.kind == MISSING_START and report.verdict and report.verdict.lost_from is not None
         if one.severity is Severity.DAMAGE or one.gap is not None or is_start_lost:
             raise CannotRepairError(f"the copy is damaged too, so use --copy-from: {one.file}: {one.cause}")
-    return report
+    return target, report
 
 
 def identify(disk: Disk, found: Examination, copy: str) -> TopicPartition:
@@ -137,53 +164,36 @@ def _root_of(disk: Disk, found: Examination, key: TopicPartition) -> RootReport:
     return next(holds, None) or next(names, found.roots[0])
 
 
-def _replace_directory(  # noqa: PLR0917 - called once
-    disk: Disk,
-    found: Examination,
-    root: RootReport,
-    key: TopicPartition,
-    copy: PartitionReport,
-    done: Repaired,
-) -> None:
-    """Copy under a name that startup would delete, then swap. After an interruption, restore again."""
-    path, unique = f"{root.path}/{key}", os.urandom(16).hex()
-    incoming = f"{root.path}/{delete_name(key, unique)}"
-    disk.make_dir(incoming)
-    try:
-        for name in disk.list_dir(copy.path):
-            if not name.startswith(log_notes.PREFIX):
-                shutil.copy2(
-                    file_calls.literal(f"{copy.path}/{name}"), file_calls.literal(f"{incoming}/{name}")
-                )
-                file_calls.sync_file(file_calls.literal(f"{incoming}/{name}"))
-                if describe_file(disk, f"{incoming}/{name}") != describe_file(disk, f"{copy.path}/{name}"):
-                    raise OSError(errno.EIO, "it differs from its original", f"{incoming}/{name}")
-        log_notes.mark(disk, incoming, log_notes.SUSPECT_FILE)
-    except OSError:
-        remove_tree(disk, incoming)
-        raise
-    target = PartitionToExamine(path=path, topic=key.topic, partition=key.partition)
-    ends = [root.offsets.get(name, {}).get(key, 0) for name in root.offsets]
-    for report in (report for one, report in found.partitions if one.path == path):
-        ends += [report.written_end_offset, (report.evidence and report.evidence.known_end) or 0]
-    reset_cleaner(disk, root, target)
-    if disk.is_dir(path):
-        stray = f"{root.path}/{stray_name(key, unique)}"
-        disk.rename(path, stray)
-        done.record(path, f"renamed to {stray}, which may have the only copy of newer records")
-    epochs = read_epochs(disk, copy.path)
-    start = max(copy.log_start_offset, epochs[0].start_offset if epochs else 0)
-    if found.cluster.log_config(key.topic, ()).remote_storage_enable:
-        start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
-    set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, start)
-    set_offset(disk, root, checkpoint_file.RECOVERY_POINT_FILE, target, max([copy.written_end_offset, *ends]))
-    disk.rename(incoming, path)
-    disk.sync_dir(root.path)
-    done.record(path, f"restored from {copy.path}, with offsets {start} to {copy.written_end_offset - 1}")
+def _copy_files(disk: Disk, copy: str, incoming: str) -> None:
+    for name in disk.list_dir(copy):
+        if not name.startswith(log_notes.PREFIX):
+            shutil.copy2(file_calls.literal(f"{copy}/{name}"), file_calls.literal(f"{incoming}/{name}"))
+            file_calls.sync_file(file_calls.literal(f"{incoming}/{name}"))
+            if describe_file(disk, f"{incoming}/{name}") != describe_file(disk, f"{copy}/{name}"):
+                raise OSError(errno.EIO, "it differs from its original", f"{incoming}/{name}")
+    log_notes.mark(disk, incoming, log_notes.SUSPECT_FILE)
+
+
+def _try_with_tier(disk: Disk, found: Examination, incoming: PartitionToExamine, end: int) -> int:
+    """Refuse now what the repair of a copy would refuse later. Return how far the log was uploaded."""
+    target, report = partition = examine_stand_in(found, incoming, NO_END if found.store is None else end)
+    staged: Staged = {}
+    may_split = partial(may_skip, partition, "drop-batches", UNLIMITED)
+    with ask_sources(disk, found, partition, staged, may_split) as sources:
+        give_up(partition, "drop-batches", UNLIMITED, staged, [source.objection for source in sources])
+    remove_staged(disk, [staged])
+    objects = objects_of(found, target, report)
+    return history_of(objects, report, NO_END).uploaded_end if objects else 0
 
 
 def repair_from(
-    found: Examination, copy: str, mode: str, backup_to: str | None, scope: Scope = UNLIMITED
+    found: Examination,
+    copy: str,
+    mode: str,
+    backup_to: str | None,
+    scope: Scope = UNLIMITED,
+    *,
+    is_trusted: bool = False,
 ) -> Repaired:
     """Repair with a copy's batches. If that is the partition itself, continue its log from its quarantine."""
     own = [one.path for one, _ in found.partitions if os.path.realpath(one.path) == os.path.realpath(copy)]
@@ -192,7 +202,9 @@ def repair_from(
     name = str(identify(OsDisk(), found, copy))
     if not scope.has(name):
         raise CannotRepairError(f"{copy} is a copy of {name}, which --partition does not name")
-    copies = {target.path: copy for target, _ in found.partitions if target.name == name}
+    paths = [target.path for target, _ in found.partitions]
+    paths += [one.file for one in found.all_findings() if one.kind == "missing-log"]
+    copies = {path: copy for path in paths if os.path.basename(path) == name}
     if not copies:
         raise CannotRepairError(f"{name} has no directory to take batches into; use --restore")
-    return repair(found, mode=mode, backup_to=backup_to, copies=copies, scope=scope)
+    return repair(found, mode=mode, backup_to=backup_to, copies=copies, scope=scope, trusts_copies=is_trusted)

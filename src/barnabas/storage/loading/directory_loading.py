@@ -27,9 +27,9 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import (
     DELETE_SUFFIX,
-    FSCK_DIRECTORY,
     FUTURE_SUFFIX,
     STRAY_SUFFIX,
+    VOLUME_DIRECTORIES,
     parse_name,
 )
 from barnabas.storage.repair.condition import Condition, State
@@ -74,6 +74,7 @@ class LogOpening:
         only_copy: None in a cluster.
         repairs: restore what a standalone log's own files prove. In a cluster, the running broker repairs.
         roots: all log directories.
+        foreign_roots: those that another broker may have used last.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -89,6 +90,7 @@ class LogOpening:
     only_copy: OnlyCopy | None = None
     repairs: bool = True
     roots: Sequence[str] = ()
+    foreign_roots: Collection[str] = ()
 
 
 @dataclass(slots=True)
@@ -169,7 +171,9 @@ class DirectoryLoading:
         """
         directory, loaded, opening = self._directory, self.loaded, self._opening
         disk, root = directory.disk, directory.path
-        evidence = self._evidence = DirectoryEvidence.read(directory, logs_move=opening.logs_move)
+        evidence = self._evidence = DirectoryEvidence.read(
+            directory, logs_move=opening.logs_move, is_foreign=root in opening.foreign_roots
+        )
         self.was_clean = directory_checkpoints.take_clean_marker(directory)
         loaded.recovery_points_unknown = evidence.recovery_points is None
         loaded.cleaner_offsets = evidence.cleaner_offsets
@@ -299,10 +303,12 @@ class DirectoryLoading:
         for key, point in (self._evidence.recovery_points or {}).items() if only_copy else ():
             is_moving = any(key in other._moving for other in all_loadings)
             if point > 0 and key not in seen and not is_moving and only_copy and only_copy.had_log(key):
-                from barnabas.storage.repair.ranges import doctor_command  # noqa: PLC0415 - rarely needed
+                from barnabas.storage.repair.ranges import IN_REMOTE_TIER, doctor_command  # noqa: PLC0415
 
                 reason = f"{root}/{key} is missing, although it was synced up to offset {point}; put it back"
-                if not self._opening.config_for(key.topic).remote_storage_enable:
+                if self._opening.config_for(key.topic).remote_storage_enable:
+                    reason += f", or repair its records: {IN_REMOTE_TIER}"
+                else:
                     command = doctor_command(self._opening.roots or [root], "drop-batches", key)
                     reason += f", or {command} to do without it"
                 self._mark_unopened(key, CorruptLogError(reason))
@@ -385,5 +391,5 @@ def _skip_entry(directory: LogDirectory, name: str, opening: LogOpening) -> None
     if name.endswith(DELETE_SUFFIX):
         opening.deletions.add(path, opening.clock.monotonic_ms())
     elif not name.endswith((STRAY_SUFFIX, FUTURE_SUFFIX)):
-        level = logging.INFO if name == FSCK_DIRECTORY else logging.WARNING
+        level = logging.INFO if name in VOLUME_DIRECTORIES else logging.WARNING
         log.log(level, "%s is not a partition and is ignored; Apache Kafka would not start on it", path)

@@ -27,6 +27,7 @@ class DirectoryEvidence(NamedTuple):
     Attributes:
         recovery_points: None if their checkpoint is missing or corrupt.
         logs_move: there are other directories, from which a log may just have moved.
+        is_foreign: its lock file does not show that Barnabas used it last.
     """
 
     clean: bool
@@ -35,9 +36,12 @@ class DirectoryEvidence(NamedTuple):
     high_watermarks: Offsets
     cleaner_offsets: Offsets
     logs_move: bool = False
+    is_foreign: bool = False
 
     @classmethod
-    def read(cls, directory: LogDirectory, *, logs_move: bool) -> "DirectoryEvidence":
+    def read(
+        cls, directory: LogDirectory, *, logs_move: bool, is_foreign: bool = False
+    ) -> "DirectoryEvidence":
         """Read the files. Raises OSError."""
         return cls(
             directory.disk.exists(f"{directory.path}/{directory_checkpoints.CLEAN_SHUTDOWN_FILE}"),
@@ -46,6 +50,7 @@ class DirectoryEvidence(NamedTuple):
             directory_checkpoints.read(directory, checkpoint_file.HIGH_WATERMARK_FILE),
             directory_checkpoints.read(directory, checkpoint_file.CLEANER_OFFSET_FILE),
             logs_move,
+            is_foreign,
         )
 
     def of(self, key: TopicPartition, config: LogConfig) -> Evidence:
@@ -64,12 +69,14 @@ class DirectoryEvidence(NamedTuple):
             log_start=self.log_starts.get(key, 0),
             high_watermark=self.high_watermarks.get(key, 0),
             compacted=compacted,
+            compacts=config.compact,
             gapless_from=None if is_unbounded else max(point or 0, self.cleaner_offsets.get(key, 0)),
             gapless=(),
             expires=config.delete,
             acks_after_sync=config.flush_messages == 1,
             tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
+            has_outdated_notes=self.is_foreign and compacted,
         )
 
 

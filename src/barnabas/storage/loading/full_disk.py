@@ -47,7 +47,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
             continue
         _remove_all(disk, path, DELETED_SUFFIX)
         config = opening.config_for(key.topic)
-        if config.remote_storage_enable or not config.delete or opening.clock.hold is not None:
+        if config.remote_storage_enable or not config.delete or opening.clock.hold_on(*key) is not None:
             continue
         overlay = OverlayDisk(disk)
         on_overlay = OpeningLog(

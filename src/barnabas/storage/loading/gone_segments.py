@@ -1,17 +1,21 @@
 """Finds the segments that are gone with all their files, where the gap could also be from compaction.
 
 The notes on closed segments show them: a segment is unchanged, and the one that followed it is not there.
-That is no proof. Apache Kafka compacts without writing notes, and a power failure can take the newest one.
-So the log stays online, and its notes are kept until a copy fills the gap or compaction rewrites the segment.
+That is no proof, because a power failure can take the newest note. So the log stays online, and its notes are
+kept until a copy fills the gap or compaction rewrites the segment.
+
+Apache Kafka compacts without writing notes, so after its run they prove nothing about an absent segment.
 """
 
 from collections.abc import Collection, Iterable, Mapping
 from itertools import pairwise
 
-from barnabas.storage.log_notes import SegmentNote
+from barnabas.storage import log_notes
+from barnabas.storage.log_notes import SegmentNote, chain_of
 from barnabas.storage.segment import LOG_SUFFIX
-from barnabas.storage.segment_files import DELETED_SUFFIX
+from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.storage.swap_files import SWAP_SUFFIX
+from barnabas.system.disk import Disk
 
 
 def gone_segments(
@@ -27,13 +31,29 @@ def gone_segments(
     for base, following in pairwise(sizes):
         if base not in newest or newest[base].size != sizes[base]:
             continue
-        chain = [newest[base]]
-        while chain[-1].base_offset < (due := chain[-1].next_base) < following and due in newest:
-            chain.append(newest[due])
-        is_gone = chain[-1].next_base == following and any(note.size for note in chain[1:])
+        chain = chain_of(newest, base, following)
+        is_gone = any(note.size for note in chain[1:]) and chain[-1].next_base == following
         if is_gone and not any(_was_being_replaced(note.base_offset, names) for note in chain):
             found[base] = chain
     return found
+
+
+def disbelieve_notes(disk: Disk, path: str, sizes: Mapping[int, int]) -> None:
+    """Durably note as empty the segments that are not there as noted, which then prove nothing.
+
+    Args:
+        sizes: of the present segments, by base offset.
+
+    Raises:
+        OSError: a note cannot be read or written.
+    """
+    notes = log_notes.read_segments(disk, path)
+    believed = [one if sizes.get(one.base_offset) == one.size else one._replace(size=0) for one in notes]
+    if believed != notes:
+        log_notes.write_segments(disk, path, believed)
+        sync_files(disk, [f"{path}/{log_notes.SEGMENTS_FILE}"])
+    if missing := log_notes.read_missing_start(disk, path):
+        log_notes.write_missing_segments(disk, path, [SegmentNote(missing.start, 0, missing.stop, 0)])
 
 
 def _was_being_replaced(base_offset: int, names: Collection[str]) -> bool:
@@ -45,5 +65,5 @@ def gone_text(chain: list[SegmentNote]) -> str:
     """Describe a value of `gone_segments`."""
     return (
         f"the segments with offsets {chain[0].next_base} to {chain[-1].next_base - 1} are gone, unless "
-        "compaction removed them under Apache Kafka or just before a power failure"
+        "compaction removed them just before a power failure"
     )

@@ -69,14 +69,16 @@ def sort_early_segments(
     early = [(base, end) for base, end in pairwise(bases) if end <= start]
     if not early:
         return EarlySegments(start)
-    if stored.start < start <= stored.stop and start in bases:
+    if stored.start < start <= stored.stop and start in bases and not evidence.has_outdated_notes:
         noted = {note.base_offset: note for note in log_notes.read_missing_segments(disk, path)}
         while early and start > stored.start and _is_whole(disk, path, *early[-1], noted):
             start = early.pop()[0]
         return EarlySegments(max(start, stored.start), [base for base, _ in early])
-    # Each startup notes the segments that it finds, and a shutdown finishes all deletions that it has noted.
+    # Each startup notes the segments that it finds.
     was_absent_to = min((one.base_offset for one in log_notes.read_segments(disk, path)), default=0)
-    if evidence.clean and not evidence.tiered:
+    # A shutdown finishes all deletions, but up to release 0.12.0 not those that waited for a compaction.
+    # So a log that is being compacted drops the notes of its deleted segments at shutdown instead.
+    if evidence.clean and not evidence.tiered and not evidence.compacts:
         was_absent_to = max(was_absent_to, evidence.kept_start or 0)
     return EarlySegments(start, [base for base, end in early if end <= was_absent_to])
 
@@ -90,10 +92,14 @@ def _is_whole(disk: Disk, path: str, base: int, end: int, noted: Mapping[int, Se
         verifier = Verifier(file.read_at, file.size(), next_offset=base, limit=end)
         for _ in verifier.batches():
             pass
-        unexplained = file.size()
-    while base in noted and base < noted[base].next_base <= end:
-        unexplained, base = unexplained - noted[base].size, noted[base].next_base
-    return verifier.flaw is None and (verifier.next_offset == end or (base == end and not unexplained))
+        size = file.size()
+    if verifier.flaw is not None:
+        return False
+    if size and any(one.base_offset <= base < one.next_base and not one.size for one in noted.values()):
+        return False  # see `disbelieve_notes`
+    chain = log_notes.chain_of(noted, base, end)
+    is_as_noted = bool(chain) and chain[-1].next_base == end and size == sum(note.size for note in chain)
+    return verifier.next_offset == end or is_as_noted
 
 
 def _segment(path: str, base: int) -> str:

@@ -33,6 +33,7 @@ from barnabas.storage.loading.evidence import (
     unsynced_snapshots,
     with_own_evidence,
 )
+from barnabas.storage.loading.gone_segments import disbelieve_notes
 from barnabas.storage.loading.missing_start import sort_early_segments, still_missing, stored_range
 from barnabas.storage.loading.segment_check import (
     ScanRequest,
@@ -228,6 +229,9 @@ class OpeningLog:
                 # The id is synced before any record, so this may be another log.
                 is_reached = self.evidence.log_start <= (self.evidence.known_end or 0)
                 self.evidence = replace(self.evidence, log_start=self.evidence.log_start * is_reached)
+            if self.evidence.has_outdated_notes:
+                with suppress(OSError):  # startup must not need the space
+                    disbelieve_notes(self._disk, self.path, {s.base_offset: s.size for s in self._segments})
             self._missing_start = stored_range(self._disk, self.path, names, self._segments.base_offsets)
             self._sort_early_segments()
             self._choose_scans(present)

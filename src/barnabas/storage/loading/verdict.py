@@ -26,6 +26,7 @@ class Evidence:
         kept_start: the log start offset in any run's note. It has a checksum, but may be outdated.
         high_watermark: as checkpointed. Those offsets existed, but may not have been synced.
         compacted: it is or was compacted, so synced segments may have gaps between them.
+        compacts: its `cleanup.policy` has compaction now.
         gapless_from: compaction never reached this offset; None if that is unknown.
         closed: the path, size and next base offset of segments, as they were closed or last found sound.
         first_closed: the lowest base offset in `closed`.
@@ -38,6 +39,7 @@ class Evidence:
         was_deleting: a crash has left signs that the broker deleted the segments before the first one.
         expires: retention applies to it, or may.
         acks_after_sync: a record is acknowledged only once it is synced.
+        has_outdated_notes: another broker has run last, and may have compacted it without writing notes.
     """
 
     clean: bool = False
@@ -59,6 +61,8 @@ class Evidence:
     expires: bool = True
     acks_after_sync: bool = False
     first_closed: int | None = None
+    has_outdated_notes: bool = False
+    compacts: bool = False
 
     @property
     def synced_to(self) -> int:

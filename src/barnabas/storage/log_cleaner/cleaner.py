@@ -246,7 +246,7 @@ class LogCleaner:
 
     def _is_on_hold(self, known: Log, *, is_due: bool) -> bool:
         """Whether a hold on expiry keeps a log from being compacted. If so, tell it whether a run is due."""
-        hold = self._clock.hold
+        hold = self._clock.hold_on(known.topic, known.partition)
         # A coordinator needs only the newest record of each key, and would load ever more slowly.
         if hold is None or is_coordinator_log(known):
             return False

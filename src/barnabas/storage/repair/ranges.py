@@ -44,6 +44,7 @@ log = logging.getLogger(__name__)
 STAGED_SUFFIX = ".repair" + DELETED_SUFFIX
 NO_ROOM = "no room"
 NO_COMMAND = 'another copy may have records that this one has lost; see "A damaged replica" in the manual'
+IN_REMOTE_TIER = 'the remote tier may have them; see "A damaged replica" in the manual'
 _KEPT_BYTES_MAX = 64 * 1024 * 1024
 """Bad bytes that have a verified replacement are kept only while a partition's quarantine is smaller."""
 
@@ -310,7 +311,7 @@ def doctor_advice(
     if all(damage.patches for damage in left):
         return doctor_command(roots, "lossless", key)
     if may_be_remote:
-        return 'the remote tier may have them; see "A damaged replica" in the manual'
+        return IN_REMOTE_TIER
     mode = "drop-batches"
     if has_copies:
         for offsets in (damage.offsets for damage in left):

@@ -1,0 +1,88 @@
+"""Stores how far each tiered log was deleted on purpose, until a manifest can be trusted to have it.
+
+The log start offset cannot tell, because a repair or a restore may have written it. Only a running broker
+writes this file, from `Log.proven_start`. Without it, purged objects stay in the store until they expire.
+"""
+
+import logging
+from collections.abc import Callable, Container, Iterable
+
+from barnabas.base.uuids import uuid_from_text, uuid_text
+from barnabas.storage.checkpoints.checkpoint_file import CheckpointError, read_lines, write_lines
+from barnabas.storage.log import Log
+from barnabas.system.disk import Disk
+from barnabas.system.worker import RunBlocking
+
+_log = logging.getLogger(__name__)
+
+FILE_NAME = "tiered-purges-checkpoint"
+
+
+def read_purges(disk: Disk, directory: str) -> dict[tuple[bytes, int], int]:
+    """Return the stored offsets by topic id and partition; none if the file is corrupt. Raises OSError."""
+    path = f"{directory}/{FILE_NAME}"
+    try:
+        rows = [line.split() for line in read_lines(disk, path) or ()]
+        return {(uuid_from_text(topic_id), int(number)): int(offset) for topic_id, number, offset in rows}
+    except (CheckpointError, ValueError) as error:
+        _log.warning("%s is corrupt, so the objects of a recent purge may stay in the store: %s", path, error)
+        return {}
+
+
+class Purges:
+    """Keeps `Log.proven_start` across restarts.
+
+    Args:
+        run_blocking: must run its work in order, on a thread that never waits for the store.
+    """
+
+    def __init__(self, disk: Disk, directory: str, run_blocking: RunBlocking) -> None:
+        self._disk = disk
+        self._path = f"{directory}/{FILE_NAME}"
+        self._run_blocking = run_blocking
+        self._offsets = read_purges(disk, directory)
+        self._written = self._offsets.copy()
+        self._is_changed = self._is_failing = False
+
+    def exchange(self, topic_id: bytes, log: Log) -> None:
+        """Give a log what an earlier run has stored, and note for `write` what it has deleted since."""
+        stored = self._offsets.get((topic_id, log.partition), 0)
+        log.proven_start = max(log.proven_start, min(stored, log.log_start_offset))
+        if log.proven_start != stored:
+            self._offsets[topic_id, log.partition], self._is_changed = log.proven_start, True
+
+    def write_changes(self) -> None:
+        if self._is_changed:
+            self.write((), lambda: None)
+
+    def write(self, logs: Iterable[tuple[bytes, Log]], then: Callable[[], None]) -> None:
+        """Store the offsets, with those of these logs. Call back after a failure too, which deletes less."""
+        for topic_id, log in logs:
+            self.exchange(topic_id, log)
+        self._is_changed = False
+
+        def written(error: OSError | None) -> None:
+            if error is not None and not self._is_failing:
+                _log.error(
+                    "the objects of a purge may stay in the store after a restart: %s; check %s",
+                    error,
+                    self._path,
+                )
+            self._is_failing = error is not None
+            self._is_changed |= self._is_failing
+            then()
+
+        self._run_blocking(self._write_newest, written)
+
+    def _write_newest(self) -> None:
+        """Runs on the worker thread. Calls that were queued during one write share the next."""
+        offsets = self._offsets.copy()
+        if offsets != self._written:
+            lines = (
+                f"{uuid_text(topic_id)} {number} {offset}" for (topic_id, number), offset in offsets.items()
+            )
+            write_lines(self._disk, self._path, sorted(lines))
+            self._written = offsets
+
+    def keep_only(self, topic_ids: Container[bytes]) -> None:
+        self._offsets = {key: offset for key, offset in self._offsets.items() if key[0] in topic_ids}
