@@ -3,12 +3,15 @@
 import json
 import shutil
 import time
+from random import Random
 
 import pytest
 
 from barnabas.net import local_client
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
+from barnabas.storage.expiry_hold_file import read_holds, request_hold
+from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
@@ -118,6 +121,64 @@ def test_a_purge_and_the_deletion_of_a_topic_still_work(world):
     assert (world.offset("orders", -2), "table" in str(world.services(1).timeline.hold)) == (5, False)
 
 
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("orders-0", [True, False, False]),
+        ("table-0", [False, True, False]),
+        ("__consumer_offsets-0", [False, False, True]),
+    ],
+)
+def test_a_hold_covers_only_the_partitions_that_it_names(world, name, expected):
+    world.stop(1)
+    world.disks[1].unlink(f"{ROOT}/{HOLD_FILE}")
+    request_hold(world.disks[1], ROOT, name)
+    world.start(1)
+    wait_while_stopped(world, 120_000)
+    assert kept(world) == expected
+    assert f"only for {name};" in str(world.services(1).timeline.hold)
+    wait_while_stopped(world, DAY_MS)
+    assert (kept(world), world.disks[1].exists(f"{ROOT}/{HOLD_FILE}")) == ([False] * 3, False)
+
+
+@pytest.mark.extended
+def test_a_later_hold_on_a_partition_neither_ends_nor_extends_that_of_the_broker(world):
+    wait_while_stopped(world, DAY_MS // 2)
+    request_hold(world.disks[1], ROOT, "orders-0")
+    wait_while_stopped(world, 1000)
+    assert kept(world) == [True] * 3
+    wait_while_stopped(world, DAY_MS // 2)
+    assert kept(world) == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("content", "names"),
+    [
+        (b"", {""}),
+        (b"1700000000000\n", {""}),
+        (b"2027-01-14\n", {""}),
+        (b"partition a-0\r\n\r\n partition  b.c-12 1700000000000 \r\n", {"a-0", "b.c-12"}),
+        (b"partition a-0\npartition b\n", {"a-0", ""}),
+        ("partition a-0\n".encode("utf-8-sig"), {""}),
+        ("partition a-0\n".encode("utf-16"), {""}),
+    ],
+)
+def test_a_line_that_names_no_partition_holds_the_whole_broker(tmp_path, content, names):
+    (tmp_path / HOLD_FILE).write_bytes(content)
+    assert set(read_holds(OsDisk(), str(tmp_path / HOLD_FILE), 1_700_000_000_000)) == names
+
+
+def test_any_content_is_read_as_some_hold(tmp_path):
+    chance, words = (
+        Random(0),
+        [b"partition", b" ", b"a-0", b"-", b"1" * 25, b"7", b"\n", b"\xff", b"\0", b"all"],
+    )
+    for _ in range(300):
+        (tmp_path / HOLD_FILE).write_bytes(b"".join(chance.choices(words, k=chance.randrange(9))))
+        assert read_holds(OsDisk(), str(tmp_path / HOLD_FILE), 0)
+
+
 # The commands that begin it
 
 
@@ -161,6 +222,20 @@ def test_each_way_to_put_records_back_holds_expiry(original, tmp_path, command):
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("options", [["--restore"], ["--repair", "lossless", "--copy-from"]])
+def test_other_topics_keep_expiring_after_a_repair(original, tmp_path, options):
+    data = shutil.copytree(original / "data", tmp_path / "data")
+    with serving(data) as (_, wire):
+        wire.make_topic("clicks", retention_ms="1")
+        wire.append("clicks", build_batch([b"click"]))
+    segment(data, 30).unlink()
+    assert doctor(data, *options, original / "backup" / "orders-0")[0] == 0
+    with serving(data, *PROMPT) as (broker, wire):
+        wait_until(lambda: wire.fetch("clicks", 0).error_code, "retention", timeout_s=20)
+        assert read(broker, wire) == ALL
+
+
+@pytest.mark.extended
 def test_a_repair_that_puts_nothing_back_holds_nothing(original, tmp_path):
     data = shutil.copytree(original / "data", tmp_path / "data")
     segment(data, 30).unlink()
@@ -177,6 +252,7 @@ def test_truncating_the_metadata_log_holds_expiry_because_it_undoes_configs(orig
     at = max(at for at, _ in iter_batches(content) if at < content.rindex(b"retention.ms"))
     path.write_bytes(content[:at] + bytes(80) + content[at + 80 :])
     assert "nothing expires for a day" in doctor(data, "--repair", "truncate")[1]
+    assert (data / HOLD_FILE).read_bytes() == b"all\n"
     assert_held(data)
 
 

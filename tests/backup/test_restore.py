@@ -414,3 +414,15 @@ def test_a_backup_by_the_previous_release_is_restored_and_marked(tmp_path):
     with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as wire:
         assert_filled(wire, "t")
     assert "restored from the backup of 20" in broker.log_path.read_text()
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("name", [".snapshot", ".velero", ".zfs"])
+def test_what_a_new_volume_holds_stays_in_its_place(backup, tmp_path, name):
+    for volume in (tmp_path / "restored", tmp_path / "new"):
+        (volume / name / "hourly").mkdir(parents=True)
+    restore(str(backup), [str(tmp_path / "restored")], owner=None, on_progress=lambda *_: None)
+    for volume in (tmp_path / "restored", tmp_path / "new"):
+        with ThreadedBroker(volume, KEEP):
+            pass
+        assert (findings(volume), (volume / name / "hourly").is_dir()) == ([], True)

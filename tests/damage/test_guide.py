@@ -382,3 +382,15 @@ def test_a_repair_with_a_wrong_scope_gives_up_nothing(data, options, code, words
     overwrite(segment := data / f"orders-0/{0:020d}.log", 76 + 60, b"corrupt")
     found, output = run(f"barnabas doctor {data} {options}", data)
     assert (found, words in output, b"corrupt" in segment.read_bytes()) == (code, True, True), output
+
+
+@pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("command", [RESTORE, DROP], ids=["--restore", "drop-batches"])
+def test_a_partition_that_root_brings_back_belongs_to_the_brokers_user(data, command):
+    shutil.rmtree(data / "orders-0")
+    for path in (data, *data.rglob("*")):
+        os.chown(path, 1234, 1234)
+    for path in (data.parent / "backups").rglob("*"):
+        os.utime(path, (1, 1))
+    assert run(command, data)[0] == 0
+    assert [path for path in data.rglob("*") if path.stat().st_uid != 1234] == []

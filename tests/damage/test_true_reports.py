@@ -1,5 +1,6 @@
 """`doctor` announces what consumers lose, takes what a copy has, and reports what it reads back."""
 
+import os
 import shutil
 
 import pytest
@@ -143,6 +144,34 @@ def test_a_compacted_segment_is_taken_from_an_identical_copy_and_from_no_other(t
     code, output = doctor(data, "--repair", "drop-batches", "--copy-from", tmp_path / "after/orders-0")
     assert (code, "offsets 31 to 59 taken from the copy (records: 27)" in output) == (0, True), output
     assert served(data) == offsets
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("has_indexes", [True, False])
+def test_a_compacted_copy_without_proof_is_taken_on_trust(tmp_path, has_indexes):
+    data = tmp_path / "data"
+    offsets = compacted(data, tmp_path)
+    served(data, *PROMPT)  # which deletes the files that compaction has left
+    segment(data, 30).unlink() if has_indexes else move_segments(data / "orders-0", tmp_path / "away", 30)
+    options = "--repair", "lossless", "--copy-from", tmp_path / "before/orders-0"
+    output = doctor(data, *options)[1]
+    assert ("30 records" in output, "could return" in output, "add --trust-copy" in output) == (True,) * 3
+    assert doctor(data, *options, "--trust-copy")[0] == 0
+    assert served(data, "log.cleaner.enable=false") == sorted({*offsets, *range(30, 60)})
+    assert not [one for one in findings(data) if one["what"] != "leftover"]
+
+
+@pytest.mark.extended
+def test_a_trusted_copy_that_ends_within_a_loss_gives_up_the_rest_only_with_consent(tmp_path):
+    data, copy = tmp_path / "data", tmp_path / "before/orders-0"
+    offsets = compacted(data, tmp_path)
+    segment(data, 30).unlink()
+    move_segments(copy, tmp_path / "away", *range(60, 200, 30))
+    os.truncate(copy / segment(data, 30).name, 15 * BATCH_BYTES)
+    code, output = doctor(data, "--repair", "lossless", "--copy-from", copy, "--trust-copy")
+    assert (code, "it has only some of them" in output) == (1, True), output
+    assert doctor(data, "--repair", "drop-batches", "--copy-from", copy, "--trust-copy")[0] == 0
+    assert served(data, "log.cleaner.enable=false") == sorted({*offsets, *range(30, 45)} - {*range(45, 60)})
 
 
 def forget_syncs(data):

@@ -15,7 +15,7 @@ from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
 from barnabas.offline.doctor.findings import Severity
 from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark, is_listable, read_mark
-from barnabas.storage.expiry_hold_file import HOLD_FILE
+from barnabas.storage.expiry_hold_file import HOLD_ALL, HOLD_FILE
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.partition_directory import parse_name
 from barnabas.system.disk import Disk, rewrite
@@ -43,7 +43,7 @@ def write_copies(
     The first directory also gets the file that suspends expiry, so that works however the copy is put back.
     """
     copies[0].directory.files.pop(HOLD_FILE, None)
-    copies[0].directory.files = {HOLD_FILE: b""} | copies[0].directory.files
+    copies[0].directory.files = {HOLD_FILE: HOLD_ALL} | copies[0].directory.files
     for directory, _, _ in copies:
         logs = tuple(sorted(filter(parse_name, directory.logs)))
         mark = BackupMark(time_s=source.time_s, logs=logs, replaced_epoch=replaced_epoch)

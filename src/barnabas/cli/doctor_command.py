@@ -21,7 +21,7 @@ from barnabas.cli.output import (
 )
 from barnabas.cli.progress import size_text
 from barnabas.config.tiered_checks import store_problem
-from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine
+from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine, missing_logs
 from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.remote import examine_remote
 from barnabas.offline.doctor.scope import Scope
@@ -130,10 +130,7 @@ def command(
       barnabas doctor data --restore backup/orders-0
     """
     context = click.get_current_context()
-    if (restore and (repair or copy_from)) or (copy_from and not repair):
-        raise click.UsageError("use --restore alone, and --copy-from with --repair")
-    if trust_copy and not copy_from:
-        raise click.UsageError("--trust-copy needs --copy-from")
+    _check_copy_options(repair, restore, copy_from, is_trusted=trust_copy)
     scope = _scope(repair, partitions, offsets)
     repair = "lossless" if restore else repair
     if live and repair:
@@ -183,6 +180,13 @@ def silence_logging(context: click.Context) -> None:
     context.call_on_close(lambda: logging.disable(silenced))
 
 
+def _check_copy_options(mode: str | None, restore: str | None, copy: str | None, *, is_trusted: bool) -> None:
+    if (restore and (mode or copy)) or (copy and not mode):
+        raise click.UsageError("use --restore alone, and --copy-from with --repair")
+    if is_trusted and not copy:
+        raise click.UsageError("--trust-copy needs --copy-from")
+
+
 def _scope(mode: str | None, partitions: tuple[str, ...], offsets: tuple[str, ...]) -> Scope:
     if partitions and mode is None:
         raise click.UsageError("--partition needs --repair")
@@ -198,7 +202,7 @@ def _scope(mode: str | None, partitions: tuple[str, ...], offsets: tuple[str, ..
 
 
 def _require_partitions(found: Examination, names: tuple[str, ...]) -> None:
-    missing = (os.path.basename(one.file) for one in found.all_findings() if one.kind == "missing-log")
+    missing = map(os.path.basename, missing_logs(found))
     if unknown := set(names).difference(missing, (target.name for target, _ in found.partitions)):
         raise click.UsageError(f"these directories have no partition {min(unknown)!r}; name it like orders-0")
 

@@ -37,6 +37,7 @@ _OUTCOME_MODULES = """
 """
 
 _LONG = ".compat.long_work"
+_FINDINGS = ".offline.doctor.findings"
 
 
 def _api_keys(names: str) -> dict[str, str]:
@@ -308,12 +309,13 @@ NAMES: dict[str, dict[str, str]] = {
     "storage.repair.ranges": {".compat.repair": "Obstacle"},
     "storage.verifier": {".compat.repair": "BatchFlaw"},
     "offline.doctor.indexes": {
+        _FINDINGS: "Fix Severity",
         ".compat.repair": "OffsetIndexCheck TimeIndexCheck TransactionIndexCheck",
         ".storage.indexes.index_check": "INDEX_BYTES_MAX",
     },
-    "offline.doctor.epochs": {".compat.repair": "EpochRuns"},
+    "offline.doctor.epochs": {".compat.repair": "EpochRuns", _FINDINGS: "Fix Severity"},
     "storage.batch_scan": {".compat.repair": "crc_matches_at"},
-    "offline.doctor.producers": {".compat.repair": "Known"},
+    "offline.doctor.producers": {".compat.repair": "Known", _FINDINGS: "Fix Severity"},
     "replica.replicated_partition": {".replica.partition": "NO_LEADER ReplicatedPartition=Partition"},
     "handlers.api.gathered_groups": {
         ".compat.adapters": "ask_all ask_once",
@@ -407,7 +409,7 @@ NAMES: dict[str, dict[str, str]] = {
     "handlers.fast_commits": {".compat.lost_positions": "is_recent"},
     "backup.copying": {".storage.backup_marks": "MARK_FILE"},
     "server.new_history": {".storage.backup_marks": "MARK_FILE"},
-    "offline.doctor.backup_mark": {".storage.backup_marks": "MARK_FILE"},
+    "offline.doctor.backup_mark": {".storage.backup_marks": "MARK_FILE", _FINDINGS: "Fix Severity"},
     "handlers.api.group_requests": {
         ".net.connection": "Connection",
         _LONG: "write_paced",
@@ -490,11 +492,11 @@ NAMES: dict[str, dict[str, str]] = {
     "offline.doctor.directory": {
         "": "look_at_root=examine_root questions=partitions_to_examine twins=find_duplicate_partitions"
     },
-    "offline.doctor.examination": {"": "Tell=OnProgress"},
+    "offline.doctor.examination": {"": "Tell=OnProgress", ".storage.topic_partition": "TopicPartition"},
     "offline.doctor.restore": {
         ".compat.repair": "batches_from",
         ".offline.doctor.examination": "examine_locked",
-        ".offline.doctor.findings": "PartitionReport",
+        _FINDINGS: "PartitionReport",
     },
     "offline.doctor.named_copy": {
         ".offline.doctor.losses": "offsets_options",

@@ -18,6 +18,9 @@ HOLD_MS: Final = 86_400_000
 WHOLE_BROKER: Final = ""
 """Stands in the place of a partition's name."""
 
+HOLD_ALL: Final = b"all\n"
+"""Unlike an empty file, it still holds the whole broker after someone has appended a partition."""
+
 _LINE: Final = re.compile(r"(?:partition\s+(?P<name>\S+-[0-9]+)(?:\s+|$))?(?P<time>[0-9]{1,20})?")
 _BYTES_MAX: Final = 16 * 1024 * 1024
 _NEVER_MS: Final = 2**62
@@ -27,7 +30,7 @@ def request_hold(disk: Disk, root: str, name: str = WHOLE_BROKER) -> str:
     """Have the next broker suspend a partition's expiry, and return the file's path. Raises OSError."""
     path = f"{root}/{HOLD_FILE}"
     if name == WHOLE_BROKER:
-        write_file_durably(disk, path, b"")
+        write_file_durably(disk, path, HOLD_ALL)
     else:
         write_holds(
             disk, path, (read_holds(disk, path, _NEVER_MS) if disk.exists(path) else {}) | {name: None}

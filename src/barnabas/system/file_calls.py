@@ -2,6 +2,7 @@
 
 import os
 import select
+import stat
 import sys
 import threading
 import time
@@ -147,14 +148,15 @@ def set_blocking(fd: int) -> None:
 
 
 def give_to_directory_owners(root: str, *, since_s: float) -> None:
-    """If this is root, give the files that it has written since a time to their directory's owner."""
+    """If this is root, give what it has written since a time to the owner of the directory above."""
     if sys.platform == "win32" or os.geteuid() != 0:
         return
-    for _, _, names, folder in os.fwalk(os.path.realpath(root)):
+    for _, folders, names, folder in os.fwalk(os.path.realpath(root)):
         owner = os.fstat(folder)
-        for name in names if owner.st_uid else ():
+        for name in (*folders, *names) if owner.st_uid else ():
             file = os.lstat(name, dir_fd=folder)
-            if file.st_uid == 0 and file.st_nlink == 1 and file.st_mtime >= since_s:
+            is_unshared = file.st_nlink == 1 or stat.S_ISDIR(file.st_mode)
+            if file.st_uid == 0 and is_unshared and file.st_mtime >= since_s:
                 os.chown(name, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)
 
 

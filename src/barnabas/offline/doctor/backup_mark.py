@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
-from barnabas.offline.doctor.findings import Finding, Fix, Severity
+from barnabas.offline.doctor.findings import Finding, damage, derived, note
 from barnabas.storage.backup_marks import BackupMark, ListedFile, describe_file, mark_paths, read_mark
 from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.repair.replacement import segments_in
@@ -35,7 +35,7 @@ def compare_mark(
         return
     if not mark.time_s:
         cause = "is corrupt, so the backup's time and its lists of partitions and files are unknown"
-        yield Finding(severity=Severity.NOTE, kind="backup-mark", file=mark_paths(disk, root)[0], cause=cause)
+        yield note("backup-mark", mark_paths(disk, root)[0], cause)
     for name in mark.logs:
         key = parse_name(name)
         if key is None or disk.is_dir(f"{root}/{name}"):
@@ -47,11 +47,11 @@ def compare_mark(
         else:
             continue  # a broker that does not know the mark has deleted it
         cause = "is missing, although the backup had it"
-        yield Finding(severity=Severity.DAMAGE, kind=kind, file=f"{root}/{name}", cause=cause)
+        yield damage(kind, f"{root}/{name}", cause)
     listed = listed_files(disk, root, metadata_root or root)
     if mark.files and not listed:
         cause = "is older than the end of the metadata log, so no file is compared with its list"
-        yield Finding(severity=Severity.NOTE, kind="backup-mark", file=mark_paths(disk, root)[0], cause=cause)
+        yield note("backup-mark", mark_paths(disk, root)[0], cause)
     yield from compare_files(disk, root, listed, reads_segments=reads_segments)
 
 
@@ -104,12 +104,8 @@ def compare_files(
             cause = "does not have the checksum that it had in the backup"
         else:
             continue
-        if name.endswith(LOG_SUFFIX) and expected.size:
-            yield Finding(severity=Severity.DAMAGE, kind=BACKUP_FILE, file=path, cause=cause)
-        else:
-            yield Finding(
-                severity=Severity.DERIVED, kind=BACKUP_FILE, file=path, cause=cause, fix=Fix.REBUILD
-            )
+        has_records = name.endswith(LOG_SUFFIX) and expected.size
+        yield damage(BACKUP_FILE, path, cause) if has_records else derived(BACKUP_FILE, path, cause)
 
 
 def unlist(disk: Disk, root: str, is_outdated: Callable[[str], bool]) -> None:

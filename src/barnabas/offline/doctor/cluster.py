@@ -5,7 +5,7 @@ found too.
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 
 from barnabas.base.clock import SystemClock
@@ -22,7 +22,7 @@ from barnabas.metadata.formatting import (
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.metadata.metadata_log import DIRECTORY_NAME, MetadataLog, MetadataLogConfig
 from barnabas.metadata.records import MetadataError, VersionedRecord
-from barnabas.offline.doctor.findings import Finding, Fix, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, at_startup
 from barnabas.offline.doctor.identity import describe, right_properties
 from barnabas.storage.loading.directory_check import cluster_of_last_use
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -93,14 +93,11 @@ def read_cluster(disk: Disk, roots: Sequence[str]) -> Cluster:
         try:
             properties = read_meta_properties(disk, root)
         except (MetadataError, OSError) as error:
-            cluster.findings.append(_finding("meta-properties", path, str(error)))
+            cluster.findings.append(at_startup("meta-properties", path, str(error)))
             continue
         if properties is None:
-            cluster.findings.append(
-                _finding(
-                    "meta-properties", path, "is missing: startup would format the directory, or refuse it"
-                )
-            )
+            cause = "is missing: startup would format the directory, or refuse it"
+            cluster.findings.append(at_startup("meta-properties", path, cause))
             continue
         cluster.properties[root] = properties
     _compare_properties(cluster)
@@ -110,7 +107,7 @@ def read_cluster(disk: Disk, roots: Sequence[str]) -> Cluster:
     _compare_registration(disk, cluster)
     cluster.right_properties = right_properties(disk, roots, cluster.metadata_root, cluster.properties)
     cluster.findings += (
-        _finding("meta-properties", f"{root}/{META_PROPERTIES}", f"should have {describe(right)}")
+        at_startup("meta-properties", f"{root}/{META_PROPERTIES}", f"should have {describe(right)}")
         for root, right in cluster.right_properties.items()
         if not any(finding.file == f"{root}/{META_PROPERTIES}" for finding in cluster.findings)
     )
@@ -131,12 +128,12 @@ def _compare_properties(cluster: Cluster) -> None:
         ):
             if this != that:
                 cause = f"{name} is {this}, in {first_root} it is {that}"
-                cluster.findings.append(_finding("meta-properties", path, cause))
+                cluster.findings.append(at_startup("meta-properties", path, cause))
         if properties.directory_id is not None:
             other = seen.setdefault(properties.directory_id, root)
             if other != root:
                 cluster.findings.append(
-                    _finding("meta-properties", path, f"has the directory.id of {other}: one is a copy")
+                    at_startup("meta-properties", path, f"has the directory.id of {other}: one is a copy")
                 )
 
 
@@ -163,7 +160,7 @@ def _load_image(disk: Disk, cluster: Cluster) -> None:
         loaded = log.load(image, bootstrap)
         log.open()
     except (MetadataError, ApiError, UnsupportedLogError, OSError) as error:
-        cluster.findings.append(_finding("metadata", path, f"cannot be replayed: {error}"))
+        cluster.findings.append(at_startup("metadata", path, f"cannot be replayed: {error}"))
         return
     cluster.image = image
     cluster.deleted_topic_ids = loaded.topic_ids_deleted
@@ -180,14 +177,14 @@ def _compare_registration(disk: Disk, cluster: Cluster) -> None:
             if image.brokers:
                 known = ", ".join(map(str, image.brokers))
                 cause = f"node.id is {properties.node_id}, the metadata has {known}"
-                cluster.findings.append(_finding("meta-properties", path, cause))
+                cluster.findings.append(at_startup("meta-properties", path, cause))
             continue
         cluster_id = cluster_in_lock_file(disk, root, broker.broker_epoch)
         if cluster_id not in (None, properties.cluster_id):
             cause = (
                 f"cluster.id is {properties.cluster_id}, but {LOCK_FILE} records the cluster id {cluster_id}"
             )
-            cluster.findings.append(_finding("meta-properties", path, cause))
+            cluster.findings.append(at_startup("meta-properties", path, cause))
         directory_id = properties.directory_id
         if directory_id is None and broker.log_dirs:
             known = ", ".join(map(uuid_text, broker.log_dirs))
@@ -195,26 +192,15 @@ def _compare_registration(disk: Disk, cluster: Cluster) -> None:
                 f"has no directory.id, the metadata has {known}: startup assigns a new one, and partitions "
                 "in it would be offline"
             )
-            cluster.findings.append(_finding("meta-properties", path, cause))
+            cluster.findings.append(at_startup("meta-properties", path, cause))
         if directory_id is not None and broker.log_dirs and directory_id not in broker.log_dirs:
             known = ", ".join(map(uuid_text, broker.log_dirs))
             cause = f"directory.id {uuid_text(directory_id)} was never registered; the metadata has {known}"
-            cluster.findings.append(_finding("meta-properties", path, cause))
+            cluster.findings.append(at_startup("meta-properties", path, cause))
 
 
 def cluster_in_lock_file(disk: Disk, root: str, broker_epoch: int) -> str | None:
     """Return the lock file's cluster id, if the run with this epoch was the last to open the logs."""
-    try:
-        lock = disk.open_readonly(f"{root}/{LOCK_FILE}")
-    except OSError:
-        return None
-    try:
+    with suppress(OSError), closing(disk.open_readonly(f"{root}/{LOCK_FILE}")) as lock:
         return cluster_of_last_use(lock, broker_epoch)
-    except OSError:
-        return None
-    finally:
-        lock.close()
-
-
-def _finding(kind: str, path: str, cause: str) -> Finding:
-    return Finding(severity=Severity.START, kind=kind, file=path, cause=cause)
+    return None

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 
 from barnabas.base.uuids import METADATA_TOPIC_ID
@@ -13,7 +14,17 @@ from barnabas.metadata.snapshots import list_snapshots
 from barnabas.offline.doctor.backup_mark import listed_files, listed_segments
 from barnabas.offline.doctor.cluster import Cluster, cluster_in_lock_file
 from barnabas.offline.doctor.epochs import is_as_written
-from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import (
+    Finding,
+    Fix,
+    Loss,
+    PartitionReport,
+    Severity,
+    at_startup,
+    damage,
+    derived,
+    note,
+)
 from barnabas.offline.doctor.metadata_files import check_snapshot
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine
 from barnabas.storage.backup_marks import is_replaced_folder
@@ -107,16 +118,13 @@ def examine_root(disk: Disk, root: str) -> RootReport:
             report.offsets[name] = offsets
         except CheckpointError as error:
             cause = f"is corrupt and will be ignored: {error}"
-            report.findings.append(_finding("checkpoint", path, cause, Fix.REBUILD))
+            report.findings.append(derived("checkpoint", path, cause))
     return report
 
 
 def _check_marker(disk: Disk, path: str, report: RootReport) -> None:
-    file = disk.open_readonly(path)
-    try:
+    with closing(disk.open_readonly(path)) as file:
         content = file.read_at(0, _MARKER_BYTES_MAX)
-    finally:
-        file.close()
     try:
         fields = json.loads(content)
         is_right = (
@@ -127,7 +135,7 @@ def _check_marker(disk: Disk, path: str, report: RootReport) -> None:
         is_right = False
     if not is_right and content:  # Kafka before 3.7 left it empty
         report.findings.append(
-            _finding("clean-marker", path, "is not a valid clean shutdown marker", Fix.SET_ASIDE)
+            derived("clean-marker", path, "is not a valid clean shutdown marker", Fix.SET_ASIDE)
         )
 
 
@@ -153,14 +161,11 @@ def partitions_to_examine(
                 continue
             key = TopicPartition(leaving["topic"], int(leaving["partition"]))
         if key is None:
+            cause = "is not a partition directory and prevents Apache Kafka from starting"
+            must_stay = name in VOLUME_DIRECTORIES and name != FSCK_DIRECTORY
+            found = at_startup("unknown-name", path, cause, Fix.NONE if must_stay else Fix.SET_ASIDE)
             report.findings.append(
-                Finding(
-                    severity=Severity.NOTE if name in VOLUME_DIRECTORIES else Severity.START,
-                    kind="unknown-name",
-                    file=path,
-                    fix=Fix.NONE if name in VOLUME_DIRECTORIES - {FSCK_DIRECTORY} else Fix.SET_ASIDE,
-                    cause="is not a partition directory and prevents Apache Kafka from starting",
-                )
+                replace(found, severity=Severity.NOTE) if name in VOLUME_DIRECTORIES else found
             )
             continue
         if cluster.image is not None and name == str(key):
@@ -213,7 +218,7 @@ def compare_marker(report: RootReport, cluster: Cluster, disk: Disk | None = Non
         return  # a later startup registered, and was interrupted before it removed the marker
     path = f"{report.path}/{CLEAN_SHUTDOWN_FILE}"
     cause = f"has broker epoch {marked}, the metadata has {last_run}"
-    report.findings.append(_finding("clean-marker", path, cause, Fix.SET_ASIDE))
+    report.findings.append(derived("clean-marker", path, cause, Fix.SET_ASIDE))
 
 
 def _suffixed_finding(path: str, how: str) -> Finding:
@@ -225,7 +230,7 @@ def _suffixed_finding(path: str, how: str) -> Finding:
     cause = what[how]
     if is_replaced_folder(path.rpartition("/")[2]):
         cause = "has the data that a restore replaced; delete it when you no longer need it"
-    return Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause)
+    return note("leftover", path, cause)
 
 
 def _check_known(disk: Disk, report: RootReport, cluster: Cluster, key: TopicPartition, path: str) -> None:
@@ -237,10 +242,10 @@ def _check_known(disk: Disk, report: RootReport, cluster: Cluster, key: TopicPar
         if is_deleted or (not report.clean and _was_never_used(disk, path)):
             what = "belongs to a deleted topic" if is_deleted else "has no records and is not in the metadata"
             cause = f"{what}; Barnabas removes it at startup"
-            report.findings.append(Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause))
+            report.findings.append(note("leftover", path, cause))
             return
         cause = "is not a partition in the metadata: startup marks it as stray"
-        report.findings.append(Finding(severity=Severity.START, kind="stray", file=path, cause=cause))
+        report.findings.append(at_startup("stray", path, cause))
 
 
 def _was_deleted(disk: Disk, cluster: Cluster, path: str) -> bool:
@@ -275,30 +280,25 @@ def compare_checkpoints(
             elif log.readable:
                 wrong = _checkpoint_mismatch(name, key, offset, log, clean=report.clean and not live)
                 if wrong is not None and not live:
-                    report.findings.append(_finding("checkpoint", path, wrong, Fix.REBUILD))
+                    report.findings.append(derived("checkpoint", path, wrong))
     points = report.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
     if report.clean and not live and points is not None:
         path = f"{report.path}/{checkpoint_file.RECOVERY_POINT_FILE}"
         for key, log in logs.items():
             if key not in points and log.batches and key.topic != METADATA_TOPIC:
-                report.findings.append(_finding("checkpoint", path, f"has no entry for {key}", Fix.REBUILD))
+                report.findings.append(derived("checkpoint", path, f"has no entry for {key}"))
 
 
 def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int, cluster: Cluster) -> None:
     known = cluster.image is not None and cluster.image.partition(*key) is not None
     name = path.rpartition("/")[2]
     if known and offset > 0:
-        report.findings.append(
-            Finding(
-                severity=Severity.DAMAGE,
-                kind="missing-log",
-                file=f"{report.path}/{key}",
-                cause=f"is missing; {name} has offset {offset} for it",
-                loss=Loss(first_offset=0, last_offset=offset - 1, records=offset),
-            )
+        found = damage(
+            "missing-log", f"{report.path}/{key}", f"is missing; {name} has offset {offset} for it"
         )
+        report.findings.append(replace(found, loss=Loss.of(range(offset))))
     elif not known and cluster.image is not None:
-        found = _finding("checkpoint", path, f"names {key}, which is not in the metadata", Fix.REBUILD)
+        found = derived("checkpoint", path, f"names {key}, which is not in the metadata")
         # A deleted topic stays in a checkpoint until its next write, at the latest at shutdown.
         report.findings.append(found if report.clean else replace(found, severity=Severity.NOTE))
 
@@ -326,8 +326,4 @@ def find_duplicate_partitions(paths: Sequence[tuple[TopicPartition, str]]) -> It
         other = seen.setdefault(key, path)
         if other != path:
             cause = f"is also in {other}, which prevents startup; remove the copy with fewer records"
-            yield Finding(severity=Severity.START, kind="twin", file=path, cause=cause)
-
-
-def _finding(kind: str, path: str, cause: str, fix: Fix) -> Finding:
-    return Finding(severity=Severity.DERIVED, kind=kind, file=path, cause=cause, fix=fix)
+            yield at_startup("twin", path, cause)

@@ -3,10 +3,12 @@
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
-from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
+from barnabas.offline.doctor.findings import Finding, PartitionReport, derived
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError, content_of, read_lines
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.system.disk import Disk
+
+_KIND = "leader-epochs"
 
 
 def check_epoch_file(
@@ -37,17 +39,16 @@ def check_epoch_file(
         if disk.size(path) and not is_as_written(disk, path, written):
             raise CheckpointError("it has an invalid format")
     except (CheckpointError, ValueError) as error:
-        return None, _finding(path, f"is corrupt: {error}")
+        return None, derived(_KIND, path, f"is corrupt: {error}")
     for before, after in pairwise(entries):
         if after[0] <= before[0] or after[1] < before[1]:
-            return None, _finding(
-                path, f"epoch {after[0]} at {after[1]} follows epoch {before[0]} at {before[1]}"
-            )
+            cause = f"epoch {after[0]} at {after[1]} follows epoch {before[0]} at {before[1]}"
+            return None, derived(_KIND, path, cause)
     if may_lack_from is not None and entries:
         # The broker may have been killed after deleting records but before checkpointing the new start.
         log_start_offset = max(log_start_offset, entries[0][1])
     with_batches = dict(seen)
-    cause = _difference(
+    difference = _difference(
         [one for one in entries if unsynced_from is None or one[1] < unsynced_from or one[0] in with_batches],
         seen,
         log_start_offset=log_start_offset,
@@ -56,7 +57,7 @@ def check_epoch_file(
         compacted=compacted,
         ends=ends or {},
     )
-    return entries, None if cause is None else _finding(path, cause)
+    return entries, None if difference is None else derived(_KIND, path, difference)
 
 
 def _difference(
@@ -100,7 +101,3 @@ def _entry(line: str) -> tuple[int, int]:
     if int(epoch) < 0 or int(start) < 0:
         raise ValueError(f"{line!r} is not an epoch and an offset")
     return int(epoch), int(start)
-
-
-def _finding(path: str, cause: str) -> Finding:
-    return Finding(severity=Severity.DERIVED, kind="leader-epochs", file=path, cause=cause, fix=Fix.REBUILD)

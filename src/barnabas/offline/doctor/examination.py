@@ -23,7 +23,7 @@ from barnabas.offline.doctor.directory import (
     find_duplicate_partitions,
     partitions_to_examine,
 )
-from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity, damage
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.storage.backup_marks import incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError, read_lines
@@ -33,7 +33,6 @@ from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.producer_state.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 from barnabas.storage.segment import SEGMENT_SUFFIXES
-from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile, OsDisk
 from barnabas.system.file_calls import literal
 from barnabas.tiered.store import ObjectStore
@@ -164,11 +163,7 @@ def examine_locked(
     for root in found.roots:
         compare_marker(root, found.cluster, disk)
         targets += partitions_to_examine(disk, root, found.cluster, live=live)
-    found.findings = list(
-        find_duplicate_partitions(
-            [(TopicPartition(q.topic, q.partition), q.path) for q in targets if not _is_future(q)]
-        )
-    )
+    found.findings = list(find_duplicate_partitions([(q.key, q.path) for q in targets if not _is_future(q)]))
     _examine_all([one for one in targets if _context(one) not in known], found, jobs, tell)
     note_tiers(found, found.partitions)
     known |= {_context(target): report for target, report in found.partitions}
@@ -183,7 +178,7 @@ def examine_locked(
             ]
     for root in found.roots:
         logs = {
-            TopicPartition(target.topic, target.partition): report
+            target.key: report
             for target, report in found.partitions
             if target.path.rpartition("/")[0] == root.path and not _is_future(target)
         }
@@ -196,11 +191,16 @@ def examine_locked(
         root.findings = [f for f in root.findings if f.kind != "missing-log" or f.file not in elsewhere]
 
 
-def _context(target: PartitionToExamine) -> object:
-    return (
-        target.path, target.topic_id, target.compacted, target.log_start_offset, target.recovery_point,
-        target.last_run,
-    )  # fmt: skip
+def _context(one: PartitionToExamine) -> object:
+    return one.path, one.topic_id, one.compacted, one.log_start_offset, one.recovery_point, one.last_run
+
+
+def missing_logs(found: Examination, is_wanted: Callable[[str], bool] = bool) -> dict[str, int]:
+    """Return the path of each missing log whose name is wanted, with its highest checkpointed offset."""
+    findings = (one for root in found.roots for one in root.findings if one.kind == "missing-log")
+    return dict(
+        sorted((one.file, one.loss.records) for one in findings if is_wanted(os.path.basename(one.file)))
+    )
 
 
 def note_tiers(found: Examination, partitions: Sequence[tuple[PartitionToExamine, PartitionReport]]) -> None:
@@ -246,15 +246,8 @@ def _examine_one(target: PartitionToExamine) -> PartitionReport:
         return examine_partition(OsDisk(), target)
     except OSError as error:
         report = PartitionReport(path=target.path, name=target.name, readable=False)
-        where = error.filename or target.path
-        report.add(
-            Finding(
-                severity=Severity.DAMAGE,
-                kind="unreadable",
-                file=str(where),
-                cause=f"cannot be read: {error.strerror or error}",
-            )
-        )
+        cause = f"cannot be read: {error.strerror or error}"
+        report.add(damage("unreadable", str(error.filename or target.path), cause))
         return report
 
 

@@ -1,7 +1,7 @@
 """The doctor's findings, shared by the table output, the JSON output and the repair."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
@@ -67,6 +67,13 @@ class Loss:
     records: int = 0
     size_bytes: int = 0
     hidden_records: int = 0
+
+    @classmethod
+    def of(cls, offsets: range) -> "Loss":
+        return cls(first_offset=offsets.start, last_offset=offsets.stop - 1, records=len(offsets))
+
+    def over(self, offsets: range) -> "Loss":
+        return replace(Loss.of(offsets), size_bytes=self.size_bytes, hidden_records=self.hidden_records)
 
     @property
     def offsets(self) -> range:
@@ -134,6 +141,28 @@ class Finding:
                 "hidden_records": self.loss.hidden_records,
             },
         }
+
+
+def note(kind: str, file: str, cause: str) -> Finding:
+    return Finding(severity=Severity.NOTE, kind=kind, file=file, cause=cause)
+
+
+def derived(kind: str, file: str, cause: str, fix: Fix = Fix.REBUILD) -> Finding:
+    return Finding(severity=Severity.DERIVED, kind=kind, file=file, cause=cause, fix=fix)
+
+
+def at_startup(kind: str, file: str, cause: str, fix: Fix = Fix.NONE) -> Finding:
+    return Finding(severity=Severity.START, kind=kind, file=file, cause=cause, fix=fix)
+
+
+def damage(kind: str, file: str, cause: str, fix: Fix = Fix.NONE) -> Finding:
+    return Finding(severity=Severity.DAMAGE, kind=kind, file=file, cause=cause, fix=fix)
+
+
+def lost(kind: str, file: str, cause: str, offsets: range, leader_epoch: int = -1) -> Finding:
+    """Return the finding for offsets of which no byte is left."""
+    found = damage(kind, file, cause)
+    return replace(found, offset=offsets.start, loss=Loss.of(offsets), leader_epoch=leader_epoch)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -1,8 +1,9 @@
 """Turns the checks of a segment's three indexes (`storage/indexes`) into findings."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
-from barnabas.offline.doctor.findings import Finding, Fix, Severity
+from barnabas.offline.doctor.findings import Finding, derived
 from barnabas.storage.indexes.aborts_check import SegmentAborts, stored_aborts
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.system.disk import Disk
@@ -39,11 +40,4 @@ def abort_findings(
 
 
 def index_finding(kind: str, path: str, position: int | None, cause: str) -> Finding:
-    return Finding(
-        severity=Severity.DERIVED,
-        kind=f"{kind}-index",
-        file=path,
-        position=position,
-        cause=cause,
-        fix=Fix.REBUILD,
-    )
+    return replace(derived(f"{kind}-index", path, cause), position=position)

@@ -35,13 +35,12 @@ def losses_of(report: PartitionReport) -> dict[Finding, Finding]:
     losses = {}
     for one in report.findings:
         is_damage = one.severity is Severity.DAMAGE and one.kind != REMOTE_OBJECT
+        is_range = one.loss.records or one.fix in (Fix.CUT, Fix.DROP)  # junk has bytes, but no offsets
         if one.gap is not None and one.gap.records:
             losses[one] = replace(one, severity=Severity.DAMAGE, loss=one.gap, gap=None)
         elif one.kind == GONE_SEGMENT:
             losses[one] = replace(one, severity=Severity.DAMAGE, fix=Fix.DROP)
-        elif one.kind == MISSING_START or (
-            is_damage and (one.loss.records or one.fix in (Fix.CUT, Fix.DROP))
-        ):
+        elif one.kind == MISSING_START or (is_damage and is_range):
             losses[one] = one
     return losses
 
@@ -73,9 +72,8 @@ def give_up(
     report, given_up = partition[1], []
     for finding in losses_of(report):
         offsets, is_damage = finding.loss.offsets, finding.severity is Severity.DAMAGE
-        is_cut = finding.gap is not None or (
-            is_damage and mode == "truncate" and finding.kind != MISSING_START
-        )
+        is_torn = finding.gap is not None
+        is_cut = is_torn or (is_damage and mode == "truncate" and finding.kind != MISSING_START)
         if offsets.start in taken or not (is_cut or may_skip(partition, mode, scope, finding)):
             continue
         if is_cut:

@@ -3,6 +3,8 @@
 import json
 import os
 from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
 
 from barnabas.base.uuids import NULL_UUID, uuid_text
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
@@ -10,7 +12,8 @@ from barnabas.metadata.quorum_state import read_quorum_state
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.snapshots import SUFFIX, list_snapshots, read_snapshot, read_snapshot_file
 from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
-from barnabas.offline.doctor.findings import NO_LOSS, Finding, Fix, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, at_startup, damage
+from barnabas.storage.indexes.index_file import read_entries
 from barnabas.system.disk import Disk
 
 _EVERYTHING = 2**63 - 1
@@ -31,36 +34,25 @@ def check_metadata_files(disk: Disk, path: str, last_epoch: int) -> Iterator[Fin
 
 def check_snapshot(disk: Disk, path: str, *, is_newest: bool) -> Iterator[Finding]:
     """Yield findings for a metadata snapshot that has corrupt batches or is incomplete."""
-    file = disk.open_readonly(path)
-    try:
+    with closing(disk.open_readonly(path)) as file:
         place = SegmentPlace(path=path, base_offset=0, limit=None, gaps=False, synced_to=_EVERYTHING)
         scan = SegmentScan(file, place, 0)
         for _ in scan:
             pass
-    finally:
-        file.close()
-    severity = Severity.START if is_newest else Severity.DAMAGE
+    unusable = at_startup if is_newest else damage
     found = scan.findings
     for finding in found:
         if finding.fix is Fix.RESTORE:
             yield finding
         else:
-            # A partial snapshot is unusable.
-            yield Finding(
-                severity=severity,
-                kind="metadata-snapshot",
-                file=path,
-                position=finding.position,
-                cause=finding.cause,
-                loss=NO_LOSS,
-            )
+            yield replace(unusable("metadata-snapshot", path, finding.cause), position=finding.position)
     if not found:
         try:
             directory, name = os.path.split(path)
             known = [one for one in list_snapshots(disk, directory) if one.file_name == name]
             read_snapshot(disk, directory, known[0]) if known else read_snapshot_file(disk, path)
         except MetadataError as error:
-            yield Finding(severity=severity, kind="metadata-snapshot", file=path, cause=str(error))
+            yield unusable("metadata-snapshot", path, str(error))
 
 
 def _check_quorum_state(disk: Disk, path: str, last_epoch: int) -> Iterator[Finding]:
@@ -76,16 +68,12 @@ def _check_quorum_state(disk: Disk, path: str, last_epoch: int) -> Iterator[Find
         elif state is not None and state.leader_epoch < last_epoch:
             cause = f"says that epoch {state.leader_epoch} is the latest; the log has epoch {last_epoch}"
     if cause is not None:
-        yield Finding(severity=Severity.START, kind="quorum-state", file=name, cause=cause, fix=Fix.SET_ASIDE)
+        yield at_startup("quorum-state", name, cause, Fix.SET_ASIDE)
 
 
 def _is_as_written(disk: Disk, path: str) -> bool:
     """Return whether quorum-state has its version's fields, a consistent vote and no control characters."""
-    file = disk.open_readonly(path)
-    try:
-        content = file.read_at(0, file.size())
-    finally:
-        file.close()
+    content = bytes(read_entries(disk, path))
     fields = json.loads(content)
     if min(content) < ord(" "):
         return False

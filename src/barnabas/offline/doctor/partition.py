@@ -22,6 +22,11 @@ from barnabas.offline.doctor.findings import (
     Loss,
     PartitionReport,
     Severity,
+    at_startup,
+    damage,
+    derived,
+    lost,
+    note,
 )
 from barnabas.offline.doctor.indexes import abort_findings, index_findings
 from barnabas.offline.doctor.lost_markers import LostMarkers
@@ -74,6 +79,7 @@ from barnabas.storage.segment import (
 )
 from barnabas.storage.segment_files import DELETED_SUFFIX
 from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX, is_left_by_restore, is_offset
+from barnabas.storage.topic_partition import TopicPartition
 from barnabas.storage.verifier import epoch_at
 from barnabas.system.disk import Disk
 
@@ -129,6 +135,10 @@ class PartitionToExamine:
     def name(self) -> str:
         return f"{self.topic}-{self.partition}"
 
+    @property
+    def key(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
+
 
 @dataclass(slots=True, kw_only=True)
 class _Files:
@@ -178,34 +188,24 @@ def _classify_files(  # noqa: PLR0912 - one branch for each kind of file
         elif name.endswith(quarantine.SUFFIX) or name in _NOTES:
             continue
         elif name in (REBUILD_MARKER, log_notes.SUSPECT_FILE):
-            path = f"{target.path}/{name}"
             cause = "the broker found damage, or a repair was interrupted, so derived files may be wrong"
-            report.add(
-                Finding(severity=Severity.DERIVED, kind="leftover", file=path, cause=cause, fix=Fix.REBUILD)
-            )
+            report.add(derived("leftover", f"{target.path}/{name}", cause))
         elif is_left_by_restore(name):
             report.add(_leftover(target, name, "is left from an interrupted write; startup deletes it"))
         elif suffix in SEGMENT_SUFFIXES:
-            report.add(
-                Finding(
-                    severity=Severity.START,
-                    kind="unknown-name",
-                    file=f"{target.path}/{name}",
-                    cause="is named like a segment, but without 20 digits: Apache Kafka cannot load this log",
-                    fix=Fix.SET_ASIDE,
-                )
-            )
+            cause = "is named like a segment, but without 20 digits: Apache Kafka cannot load this log"
+            report.add(at_startup("unknown-name", f"{target.path}/{name}", cause, Fix.SET_ASIDE))
         else:
             report.add(_leftover(target, name, "is not a partition file; brokers ignore it"))
     if left:
         cause = f"{left} files are left over from deletion or compaction; startup cleans them up"
-        report.add(Finding(severity=Severity.NOTE, kind="leftover", file=target.path, cause=cause))
+        report.add(note("leftover", target.path, cause))
     files.bases.sort()
     return files
 
 
 def _leftover(target: PartitionToExamine, name: str, cause: str) -> Finding:
-    return Finding(severity=Severity.NOTE, kind="leftover", file=f"{target.path}/{name}", cause=cause)
+    return note("leftover", f"{target.path}/{name}", cause)
 
 
 def _check_quarantine(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
@@ -221,14 +221,9 @@ def _check_quarantine(disk: Disk, target: PartitionToExamine, report: PartitionR
     if any(lacking.values()) and (old := old_log(disk, target.path, is_compacted=target.compacted)):
         count, is_copy = sum(lacking[path] for path, _ in old.values()), log_notes.COPYING_FILE in files.names
         how = "--repair lossless" + f" --copy-from {target.path}" * (not is_copy)
-        report.add(
-            Finding(
-                severity=Severity.DAMAGE if is_copy else Severity.NOTE, kind=QUARANTINE, file=target.path,
-                cause=f"{count} records up to offset {old[max(old)][1] - 1} exist only in its quarantine; "
-                f"{how} puts them back",
-                fix=Fix.REBUILD if is_copy else Fix.NONE,
-            )
-        )  # fmt: skip
+        cause = f"{count} records up to offset {old[max(old)][1] - 1} exist only in its quarantine"
+        found = note(QUARANTINE, target.path, f"{cause}; {how} puts them back")
+        report.add(replace(found, severity=Severity.DAMAGE, fix=Fix.REBUILD) if is_copy else found)
 
 
 def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
@@ -255,9 +250,7 @@ def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionRep
             wrong, known = f"has the id {stored} of another topic or cluster; move the directory away", None
     if wrong is not None:
         fix = Fix.REBUILD if known is not None else Fix.NONE
-        report.add(
-            Finding(severity=Severity.START, kind="partition-metadata", file=path, cause=wrong, fix=fix)
-        )
+        report.add(at_startup("partition-metadata", path, wrong, fix))
 
 
 def _is_as_written(disk: Disk, path: str, topic_id: bytes) -> bool:
@@ -435,7 +428,7 @@ class _Examination:
             self._report.add(_leftover(self._target, f"{base:020d}{LOG_SUFFIX}", cause))
         if start < evidence.deleted_to:
             cause = f"offsets {start} to {evidence.deleted_to - 1} are back, and startup serves them again"
-            self._report.add(Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause))
+            self._report.add(note("leftover", path, cause))
             return
         offsets = still_missing(disk, path, bases, stored, evidence.deleted_to)
         if offsets and offsets.stop <= evidence.deleted_to:
@@ -452,17 +445,9 @@ class _Examination:
             self._producers.mark_uncertain()
 
     def _add_missing_start(self, offsets: range, cause: str, severity: Severity, file: str = "") -> None:
-        self._report.add(
-            Finding(
-                severity=severity,
-                kind=MISSING_START,
-                file=file or self._target.path,
-                offset=offsets.start,
-                cause=cause,
-                leader_epoch=epoch_at(self._epochs, offsets.start)[0],
-                loss=Loss(first_offset=offsets.start, last_offset=offsets.stop - 1, records=len(offsets)),
-            )
-        )
+        epoch = epoch_at(self._epochs, offsets.start)[0]
+        found = lost(MISSING_START, file or self._target.path, cause, offsets, epoch)
+        self._report.add(replace(found, severity=severity))
 
     def _synced_to(self) -> int:
         if self._target.live:
@@ -502,11 +487,9 @@ class _Examination:
             *(self._files.snapshots if self._target.clean else ()),
         ]
         end = max((one for one in ends if one - self._files.bases[-1] <= RELATIVE_OFFSET_MAX), default=0)
-        if (records := end - finding.loss.first_offset) <= 0:
+        if not (offsets := range(finding.loss.first_offset, end)):
             return finding
-        return replace(
-            finding, fix=Fix.DROP, loss=replace(finding.loss, last_offset=end - 1, records=records)
-        )
+        return replace(finding, fix=Fix.DROP, loss=finding.loss.over(offsets))
 
     def _batch(self, batch: GoodBatch, segment_base: int, path: str) -> None:
         header = batch.header
@@ -535,14 +518,7 @@ class _Examination:
             is_unsynced = offset in self._unsynced_snapshots
             if next_base is None and offset > self._report.log_end_offset:
                 cause = f"is for offset {offset}, the log ends at {self._report.log_end_offset}"
-                found = Finding(
-                    severity=Severity.DERIVED,
-                    kind="producer-snapshot",
-                    file=path,
-                    fix=Fix.REBUILD,
-                    cause=cause,
-                )
-                self._add_derived([found], is_unsynced=is_unsynced)
+                self._add_derived([derived("producer-snapshot", path, cause)], is_unsynced=is_unsynced)
                 continue
             self._add_derived(self._producers.compare(self._disk, path), is_unsynced=is_unsynced)
 
@@ -555,30 +531,16 @@ class _Examination:
         for record in records:
             problem = self._decode(record).get("undecodable")
             if problem is not None:
-                is_metadata = self._target.topic == METADATA_TOPIC
-                self._report.add(
-                    Finding(
-                        severity=Severity.START if is_metadata else Severity.NOTE,
-                        kind="internal-record",
-                        file=path,
-                        position=batch.position,
-                        offset=record.offset,
-                        cause=f"the record of {self._target.topic} cannot be decoded: {problem}",
-                    )
-                )
+                finding = at_startup if self._target.topic == METADATA_TOPIC else note
+                cause = f"the record of {self._target.topic} cannot be decoded: {problem}"
+                found = finding("internal-record", path, cause)
+                self._report.add(replace(found, position=batch.position, offset=record.offset))
 
     def _check_snapshot_exists(self) -> None:
         target, report = self._target, self._report
         if target.clean and not self._files.snapshots and not self._producers.is_empty:
-            report.add(
-                Finding(
-                    severity=Severity.DERIVED,
-                    kind="producer-snapshot",
-                    file=target.path,
-                    fix=Fix.REBUILD,
-                    cause="the log has producers and no snapshot: after a clean shutdown none would be known",
-                )
-            )
+            cause = "the log has producers and no snapshot: after a clean shutdown none would be known"
+            report.add(derived("producer-snapshot", target.path, cause))
 
     def _judge(self, epochs_start: int | None) -> None:
         """Get startup's verdict, and add the losses at either end of the log, which no batch shows."""
@@ -601,35 +563,15 @@ class _Examination:
         # A corrupt end has its own finding.
         if report.written_end_offset <= end and max(end, evidence.log_start) < known_end:
             cause = f"the log ends there, but was synced up to {known_end}"
-            self._add_lost_end(end, max(known_end, evidence.high_watermark), cause)
+            offsets = range(end, max(known_end, evidence.high_watermark))
+            found = lost(LOG_END, target.path, cause, offsets, self._epoch)
+            report.add(replace(found, markers=self._markers.lost(found.loss, max(self._epoch, 0))))
         elif report.verdict.start < evidence.log_start <= end:
-            report.add(
-                Finding(
-                    severity=Severity.DERIVED, kind="checkpoint", file=target.path, fix=Fix.REBUILD,
-                    cause=report.verdict.warning,
-                )
-            )  # fmt: skip
-
+            report.add(derived("checkpoint", target.path, report.verdict.warning))
         if report.verdict.state is State.DAMAGED and all(
             f.severity is Severity.NOTE for f in report.findings
         ):
-            cause = report.verdict.reason
-            report.add(Finding(severity=Severity.DAMAGE, kind="log", file=target.path, cause=cause))
-
-    def _add_lost_end(self, first: int, end: int, cause: str) -> None:
-        loss = Loss(first_offset=first, last_offset=end - 1, records=end - first)
-        self._report.add(
-            Finding(
-                severity=Severity.DAMAGE,
-                kind=LOG_END,
-                file=self._target.path,
-                offset=first,
-                cause=cause,
-                leader_epoch=self._epoch,
-                loss=loss,
-                markers=self._markers.lost(loss, max(self._epoch, 0)),
-            )
-        )
+            report.add(damage("log", target.path, report.verdict.reason))
 
     def _epoch_entries(self) -> Sequence[tuple[int, int]] | None:
         """Check leader-epoch-checkpoint and return its entries; None if it is missing or corrupt."""
@@ -666,10 +608,5 @@ class _Examination:
                 size += self._disk.size(path) - (first.position or 0)
             elif path > first.file:
                 size += self._disk.size(path)
-        last = self._report.log_end_offset - 1
-        return Loss(
-            first_offset=first.offset,
-            last_offset=max(last, first.loss.last_offset),
-            size_bytes=size,
-            records=max(last, first.loss.last_offset) - first.offset + 1,
-        )
+        end = max(self._report.log_end_offset, first.loss.last_offset + 1)
+        return replace(Loss.of(range(first.offset, end)), size_bytes=size)

@@ -3,7 +3,7 @@
 Only `truncate` lets an offset be used again.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 
@@ -60,8 +60,12 @@ class Plan:
         """Whether the log gets older records, or the metadata older configs."""
         if self.target.topic == METADATA_TOPIC:
             return self.known_end is not None
-        dropped = ((rewrite, one) for rewrite in self.rewrites for one in rewrite.dropped)
-        return self.is_older_copy or any(one.loss.first_offset in rewrite.batches for rewrite, one in dropped)
+        return self.is_older_copy or bool(self.taken)
+
+    @property
+    def taken(self) -> list[Finding]:
+        """The losses that a source replaces."""
+        return [f for one in self.rewrites for f in one.dropped if f.loss.first_offset in one.batches]
 
 
 def plan_repair(
@@ -87,58 +91,35 @@ def plan_repair(
         if not recover:
             return None
         mode, is_older = "lossless", False
-    verdict, findings = report.verdict, report.findings
-    batches = batches or {}
-    is_foreign = (
-        any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
-    )
-    needs_operator = is_foreign or any(map(is_overlap, findings))
+    verdict, findings, batches = report.verdict, report.findings, batches or {}
+    has_wrong_id = any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings)
+    needs_operator = (has_wrong_id and report.topic_id) or any(map(is_overlap, findings))
     if verdict is None or needs_operator or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
     if mode == "lossless" and (is_older_copy(disk, target, report) if is_older is None else is_older):
         mode, is_older = "drop-batches", True
-    given_up = give_up((target, report), mode, scope, batches, objections)
-    losses = [
-        one
-        for one in sorted(losses_of(report), key=lambda one: one.offset or 0)
-        if one.loss.first_offset in batches or one.severity is Severity.DAMAGE
-        # A replica opens without its first offsets.
-        if one.loss.first_offset in batches
-        or one in given_up
-        or one.kind != MISSING_START
-        or not target.keeps_start
-    ]
+    given_up = set(give_up((target, report), mode, scope, batches, objections))
+    losses = []
+    for loss in sorted(losses_of(report), key=lambda one: one.offset or 0):
+        may_stay = loss.kind == MISSING_START and target.keeps_start and loss not in given_up  # it opens
+        if loss.loss.first_offset in batches or (loss.severity is Severity.DAMAGE and not may_stay):
+            losses.append(loss)
     if not (recover or losses or any(f.starts_repair for f in fixable) or verdict.state is State.DAMAGED):
         return None
     plan = Plan(target=target, report=report, set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE])
-    if any(finding.kind == "partition-metadata" for finding in fixable):
-        plan.topic_id = target.topic_id
+    plan.is_older_copy = bool(is_older and given_up)
     is_noted = report.evidence is not None and (report.evidence.noted_start or 0) > target.log_start_offset
     if is_noted or verdict.start < target.log_start_offset <= report.log_end_offset:
         plan.log_start = verdict.start
-    segments = segments_in(disk, target.path)
-    changes = _Changes(disk, plan, segments, batches)
-    if target.keeps_start and segments:  # the indexes of lost first segments would keep it from opening
-        plan.set_aside += _indexes_before(disk, target.path, base_offset_of(segments[0]))
-    plan.is_older_copy = bool(is_older and given_up)
-    if target.topic == METADATA_TOPIC:
-        losses = changes.restart_at_snapshot(losses)
-    for loss in losses:
-        is_taken = loss.loss.first_offset in batches
-        if mode == "truncate" and loss in given_up and loss.kind != MISSING_START:
-            changes.truncate(loss, max(one.loss.last_offset for one in losses))
-            break
-        if not ((is_taken or loss in given_up) and changes.drop(loss)):
-            plan.rebuild = False
+    changes = _Changes(disk, plan, batches)
+    changes.replace_all(losses, given_up, truncates=mode == "truncate")
     changes.finish(fixable)
-    if report.hidden and plan.rebuild:
-        plan.log_start = report.hidden.start
-    if not (plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None):
-        return None
-    if report.topic_id is None and target.topic != METADATA_TOPIC:  # it has lost that with its segments
+    has_work = plan.rebuild or plan.rewrites or plan.set_aside
+    has_lost_id = report.topic_id is None and target.topic != METADATA_TOPIC  # together with its segments
+    if (has_work and has_lost_id) or any(finding.kind == "partition-metadata" for finding in fixable):
         plan.topic_id = target.topic_id
-    return plan
+    return plan if has_work or plan.topic_id is not None else None
 
 
 def is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> bool:
@@ -155,26 +136,31 @@ def is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionRepor
     return newest == end or (newest < end and noted is not None and noted.end == end)
 
 
-def _indexes_before(disk: Disk, path: str, base_offset: int) -> list[str]:
-    indexes = (name for name in disk.list_dir(path) if name[OFFSET_DIGITS:] in SEGMENT_SUFFIXES)
-    return [
-        f"{path}/{name}"
-        for name in indexes
-        if is_offset(name[:OFFSET_DIGITS]) and base_offset_of(name) < base_offset
-    ]
-
-
 class _Changes:
     """Collects a plan's changes to segments."""
 
-    def __init__(self, disk: Disk, plan: Plan, segments: list[str], batches: Batches) -> None:
+    def __init__(self, disk: Disk, plan: Plan, batches: Batches) -> None:
         self._disk = disk
         self._plan = plan
-        self._segments = segments
+        self._segments = segments_in(disk, plan.target.path)
         self.batches = batches
         self._first_path: str | None = None  # the segment that gets the offsets before the first batch
         self._ends: dict[str, int] = {}
         self._dropped: dict[str, list[Finding]] = {}
+
+    def replace_all(self, losses: list[Finding], given_up: Collection[Finding], *, truncates: bool) -> None:
+        """Put other batches, or empty ones, in the place of the losses that are taken or given up."""
+        plan = self._plan
+        if plan.target.topic == METADATA_TOPIC:
+            losses = self.restart_at_snapshot(losses)
+        for loss in losses:
+            if truncates and loss in given_up and loss.kind != MISSING_START:
+                self.truncate(loss, max(one.loss.last_offset for one in losses))
+                break
+            if not ((loss.loss.first_offset in self.batches or loss in given_up) and self.drop(loss)):
+                plan.rebuild = False
+        if plan.report.hidden and plan.rebuild:
+            plan.log_start = plan.report.hidden.start
 
     def drop(self, loss: Finding) -> bool:
         """Replace lost offsets without using them again; return whether that is possible."""
@@ -245,6 +231,11 @@ class _Changes:
 
     def finish(self, fixable: Sequence[Finding]) -> None:
         plan = self._plan
+        if plan.target.keeps_start and self._segments:  # the indexes of lost first segments keep it offline
+            for name in self._disk.list_dir(plan.target.path):
+                is_index = is_offset(name[:OFFSET_DIGITS]) and name[OFFSET_DIGITS:] in SEGMENT_SUFFIXES
+                if is_index and base_offset_of(name) < base_offset_of(self._segments[0]):
+                    plan.set_aside.append(f"{plan.target.path}/{name}")
         patches: dict[str, list[Patch]] = {}
         for finding in fixable:
             if finding.fix is Fix.RESTORE:

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from barnabas.base.errors import ApiError
 from barnabas.offline.doctor.batches import GoodBatch
-from barnabas.offline.doctor.findings import Finding, Fix, Severity
+from barnabas.offline.doctor.findings import Finding, derived
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.storage.batch_scan import parse_head
 from barnabas.storage.indexes.index_file import read_entries
@@ -19,6 +19,7 @@ from barnabas.storage.producer_state.snapshots import SnapshotEntry, SnapshotErr
 from barnabas.storage.producer_state.states import ProducerStates, parse_marker
 from barnabas.system.disk import Disk
 
+_KIND = "producer-snapshot"
 _NEVER_MS = 2**62
 _EVERYTHING = 2**62
 SNAPSHOT_BYTES_MAX = 256 * 1024 * 1024
@@ -92,13 +93,13 @@ class ProducerTracker:
         try:
             entries = read_snapshot(disk, path)
         except SnapshotError as error:
-            yield _finding(path, str(error))
+            yield derived(_KIND, path, str(error))
             return
         for entry in entries:
             state = self._states.producers.get(entry.producer_id)
             if state is None:
                 if self.is_certain:
-                    yield _finding(path, f"producer {entry.producer_id} is not in the log")
+                    yield derived(_KIND, path, f"producer {entry.producer_id} is not in the log")
                     return
                 continue
             of_log = state.snapshot()
@@ -107,10 +108,10 @@ class ProducerTracker:
             stored = (entry.producer_epoch, entry.last_sequence, entry.last_offset)
             right = (of_log.producer_epoch, of_log.last_sequence, of_log.last_offset)
             if stored != right or (self.is_certain and entry.txn_first_offset != of_log.txn_first_offset):
-                yield _finding(
-                    path,
-                    f"producer {entry.producer_id}: (epoch, sequence, offset) {stored}, the log says {right}",
+                cause = (
+                    f"producer {entry.producer_id}: (epoch, sequence, offset) {stored}, the log says {right}"
                 )
+                yield derived(_KIND, path, cause)
                 return
 
 
@@ -120,9 +121,3 @@ def read_snapshot(disk: Disk, path: str) -> list[SnapshotEntry]:
     if size > SNAPSHOT_BYTES_MAX:
         raise SnapshotError(f"{size} bytes are too many for a producer snapshot")
     return snapshots.decode(bytes(read_entries(disk, path)))
-
-
-def _finding(path: str, cause: str) -> Finding:
-    return Finding(
-        severity=Severity.DERIVED, kind="producer-snapshot", file=path, cause=cause, fix=Fix.REBUILD
-    )

@@ -15,6 +15,9 @@ from barnabas.offline.doctor.findings import (
     Loss,
     PartitionReport,
     Severity,
+    damage,
+    lost,
+    note,
 )
 from barnabas.offline.doctor.losses import Partition
 from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
@@ -29,6 +32,8 @@ from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.purges import read_purges
 from barnabas.tiered.store import CorruptObjectError, ObjectStore
 
+_NOTE = "remote-tier"
+
 
 def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> None:
     """Download and check the partitions' tiered data, adding findings; without a store, only add notes.
@@ -41,10 +46,9 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
         found.purges |= read_purges(OsDisk(), root.path)
     for target, report in found.partitions:
         if store is None and report.tier_doubt and found.cluster.image:
-            report.add(_note(report, "has a remote tier, which is only checked with --remote-url"))
-        elif (history := compare_tier(found, target, report)) and (
-            objects := objects_of(found, target, report)
-        ):
+            report.add(note(_NOTE, report.path, "has a remote tier, which is only checked with --remote-url"))
+        objects = objects_of(found, target, report)
+        if (history := compare_tier(found, target, report)) and objects:
             report.add_all(_check_objects(objects, history, report, _served_from(target, report), jobs))
 
 
@@ -54,16 +58,16 @@ def examine_again(found: Examination, *, jobs: int, changed: Collection[str] | N
     examine_locked(found, jobs=jobs, changed=changed)
     for target, report in found.partitions:
         if (earlier := before.get(report.path)) is not report:
-            of_objects = (REMOTE_OBJECT, "remote-tier")
-            report.add_all(one for one in (earlier.findings if earlier else ()) if one.kind in of_objects)
+            report.add_all(
+                f for f in (earlier.findings if earlier else ()) if f.kind in (REMOTE_OBJECT, _NOTE)
+            )
             compare_tier(found, target, report)
 
 
 def examine_stand_in(found: Examination, target: PartitionToExamine, end: int) -> Partition:
     """Examine a directory that takes the place of a log which reached `end`. Raises as `examine_again`."""
-    target = replace(
-        target, recovery_point=end, evidence=replace(target.evidence or Evidence(), known_end=end)
-    )
+    evidence = replace(target.evidence or Evidence(), known_end=end)
+    target = replace(target, recovery_point=end, evidence=evidence)
     report = examine_partition(OsDisk(), target)
     note_tiers(found, [(target, report)])
     compare_tier(found, target, report)
@@ -92,20 +96,12 @@ def compare_tier(found: Examination, target: PartitionToExamine, report: Partiti
     purged_to = found.purges.get((report.topic_id or b"", target.partition), 0)
     if report.segments and not target.live:
         report.hidden = history.hidden(max(history.manifest.log_start_offset, purged_to), start)
-    if report.hidden:
+    if hidden := report.hidden:
         cause = (
-            f"offsets {report.hidden[0]} to {report.hidden[-1]} are in the remote tier, but below the log "
+            f"offsets {hidden[0]} to {hidden[-1]} are in the remote tier, but below the log start offset "
+            f"{start}, and no purge is recorded; --repair lossless serves them again"
         )
-        cause += f"start offset {start}, and no purge is recorded; --repair lossless serves them again"
-        report.add(
-            Finding(
-                severity=Severity.DAMAGE,
-                kind="hidden-records",
-                file=report.path,
-                cause=cause,
-                fix=Fix.REBUILD,
-            )
-        )
+        report.add(damage("hidden-records", report.path, cause, Fix.REBUILD))
     compare_start(history, report, _served_from(target, report))
     return history
 
@@ -122,8 +118,7 @@ def _extend_lost_end(objects: PartitionObjects, report: PartitionReport) -> None
     for number, one in enumerate(report.findings):
         if one.severity is Severity.DAMAGE and one.loss.last_offset >= report.log_end_offset:
             end = max(one.loss.offsets.stop, history_of(objects, report, NO_END).uploaded_end)
-            loss = replace(one.loss, last_offset=end - 1, records=end - one.loss.first_offset)
-            report.findings[number] = replace(one, loss=loss)
+            report.findings[number] = replace(one, loss=one.loss.over(range(one.loss.first_offset, end)))
 
 
 def objects_of(
@@ -134,9 +129,8 @@ def objects_of(
     topic_id = report.topic_id or target.topic_id
     if not (found.store and properties and topic_id and report.readable):
         return None
-    return PartitionObjects(
-        found.store, f"{topic_prefix(properties.cluster_id, topic_id)}{target.partition}/"
-    )
+    prefix = f"{topic_prefix(properties.cluster_id, topic_id)}{target.partition}/"
+    return PartitionObjects(found.store, prefix)
 
 
 def history_of(objects: PartitionObjects, report: PartitionReport, end: int = 0) -> History:
@@ -148,8 +142,8 @@ def history_of(objects: PartitionObjects, report: PartitionReport, end: int = 0)
     if report.epochs and report.epochs[0][0] > epochs.latest_epoch:  # as startup does after a crash
         entries = []
     entries += [EpochEntry(*one) for one in report.epochs if one[0] > epochs.latest_epoch]
-    lost = (one.loss for one in report.findings if one.severity is Severity.DAMAGE)
-    end, manifest = max(end, report.log_end_offset, *(one.offsets.stop for one in lost)), objects.latest()
+    ends = (one.loss.offsets.stop for one in report.findings if one.severity is Severity.DAMAGE)
+    end, manifest = max(end, report.log_end_offset, *ends), objects.latest()
     if entries and end > report.log_end_offset:  # an older copy does not know the epochs of what it lacks
         later = [one for one in manifest.epochs if one.epoch > entries[-1].epoch]
         entries += [EpochEntry(one.epoch, max(one.start_offset, report.log_end_offset)) for one in later]
@@ -174,17 +168,8 @@ def compare_start(history: History, report: PartitionReport, start: int) -> None
             one for one in report.findings if one.kind != MISSING_START or one.severity is not Severity.NOTE
         ]
     if offsets := missing_between_tiers(history, report, start):
-        report.add(
-            Finding(
-                severity=Severity.DAMAGE,
-                kind=MISSING_START,
-                file=report.path,
-                offset=offsets.start,
-                cause="these offsets are in neither tier",
-                leader_epoch=history.epochs.epoch_for(offsets.start),
-                loss=Loss(first_offset=offsets.start, last_offset=offsets.stop - 1, records=len(offsets)),
-            )
-        )
+        epoch = history.epochs.epoch_for(offsets.start)
+        report.add(lost(MISSING_START, report.path, "these offsets are in neither tier", offsets, epoch))
 
 
 def _check_objects(
@@ -201,7 +186,8 @@ def _check_objects(
     still_listed = set(objects.latest().segments)  # a running broker may have expired some meanwhile
     for segment, findings in zip(segments, checked, strict=True):
         yield from findings if segment in still_listed else ()
-    yield _note(report, f"checked {len(segments)} remote segments, {sum(s.size for s in segments)} bytes")
+    size = sum(segment.size for segment in segments)
+    yield note(_NOTE, report.path, f"checked {len(segments)} remote segments, {size} bytes")
 
 
 def _check_segment(objects: PartitionObjects, segment: RemoteSegment) -> list[Finding]:
@@ -221,9 +207,5 @@ def _check_segment(objects: PartitionObjects, segment: RemoteSegment) -> list[Fi
 
 
 def _corruption(prefix: str, cause: object, start: int, end: int) -> Finding:
-    loss = Loss(first_offset=start, last_offset=end - 1, records=end - start) if end > start else Loss()
-    return Finding(severity=Severity.DAMAGE, kind=REMOTE_OBJECT, file=prefix, cause=str(cause), loss=loss)
-
-
-def _note(report: PartitionReport, cause: str) -> Finding:
-    return Finding(severity=Severity.NOTE, kind="remote-tier", file=report.path, cause=cause)
+    loss = Loss.of(range(start, end)) if end > start else Loss()
+    return replace(damage(REMOTE_OBJECT, prefix, str(cause)), loss=loss)

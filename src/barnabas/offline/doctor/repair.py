@@ -26,9 +26,9 @@ from barnabas.offline.doctor.backup import LINKED_ENDINGS, Backup, free_name
 from barnabas.offline.doctor.backup_mark import BACKUP_FILE, unlist
 from barnabas.offline.doctor.batches import records_in
 from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport, partitions_to_examine
-from barnabas.offline.doctor.examination import Examination
+from barnabas.offline.doctor.examination import Examination, missing_logs
+from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.findings import CannotRepairError as CannotRepairError  # noqa: PLC0414 - re-exported
-from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.losses import Partition, losses_of, may_skip
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, QUARANTINE, PartitionToExamine
 from barnabas.offline.doctor.planning import Batches, Plan, is_older_copy, plan_repair
@@ -43,10 +43,12 @@ from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.offline.doctor.sources import Staged, ask_sources, remove_staged
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
+from barnabas.storage.checkpoints.checkpoint_file import LOG_START_OFFSET_FILE, RECOVERY_POINT_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
-from barnabas.storage.deletions import PendingDeletions, remove_tree
+from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.expiry_hold_file import HOLD_FILE, WHOLE_BROKER, hold_notice, request_hold
 from barnabas.storage.loading.evidence import mark_suspect
+from barnabas.storage.loading.gone_segments import accept_missing_segments
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.loading.verdict import Evidence, State
@@ -136,17 +138,19 @@ def repair(
     Raises:
         CannotRepairError, OSError, StoreError: the repair failed. The error's notes list its changes so far.
     """
-    run = _Repair(found, backup_to, scope, jobs, copies or {}, trusts_copies)
+    run = _Repair(found, mode, backup_to, scope, jobs)
     try:
-        run.repair_metadata(mode)
+        run.repair_metadata()
         run.put_back(continued)
-        older = {
-            t.path for t, one in found.partitions if mode == "lossless" and is_older_copy(run.disk, t, one)
-        } - {restored}
-        if found.store is not None and (mode == "drop-batches" or restored or older):
+        older = {one.path for one, report in found.partitions if is_older_copy(run.disk, one, report)}
+        older = older - {restored} if mode == "lossless" else set()
+        names = [one.name for one, report in found.partitions if report.has_remote_tier and losses_of(report)]
+        names = list(filter(scope.has, names + [os.path.basename(path) for path in missing_logs(found)]))
+        if found.store and names and (mode == "drop-batches" or restored or older):
             # What is left to drop, and which transactions that cuts, shows only once the remote part is back.
-            _Repair(found, backup_to, scope, jobs, done=run.done).repair_logs("lossless", only_tiered=True)
-        run.repair_logs(mode, batches or {}, older, restored)
+            replace(run, mode="lossless", scope=Scope(partitions=names)).repair_logs({})
+        run.copies, run.trusts_copies, run.older, run.restored = copies or {}, trusts_copies, older, restored
+        run.repair_logs(batches or {})
     except (CannotRepairError, OSError, StoreError) as error:
         for action in run.done.actions:
             error.add_note(f"{action.path}: {action.what}")
@@ -193,11 +197,14 @@ class _Repair:
     """The steps of a repair. Each ends by examining again the logs in `changed`."""
 
     found: Examination
+    mode: str
     backup_to: str | None
     scope: Scope
     jobs: int
     copies: Mapping[str, str] = field(default_factory=dict)
     trusts_copies: bool = False
+    older: Collection[str] = ()
+    restored: str | None = None
     done: Repaired = field(default_factory=Repaired)
     disk: Disk = field(default_factory=OsDisk)
     changed: set[str] = field(default_factory=set)
@@ -205,9 +212,9 @@ class _Repair:
     def _read_back(self) -> None:
         if self.changed:
             examine_again(self.found, jobs=self.jobs, changed=self.changed)
-            self.changed = set()
+            self.changed.clear()
 
-    def repair_metadata(self, mode: str) -> None:
+    def repair_metadata(self) -> None:
         """Repair what keeps the metadata from being read, on which other repairs depend."""
         disk, found, done = self.disk, self.found, self.done
         for path, properties in found.cluster.right_properties.items():
@@ -218,9 +225,9 @@ class _Repair:
                 done.record(f"{path}/{META_PROPERTIES}", "written with the ids of the metadata")
             self.changed.add(path)
         for target, report in found.partitions if found.cluster.image is None else ():
-            if target.topic == METADATA_TOPIC and (
-                plan := plan_repair(disk, target, report, mode, scope=self.scope)
-            ):
+            if target.topic != METADATA_TOPIC:
+                continue
+            if plan := plan_repair(disk, target, report, self.mode, scope=self.scope):
                 (root,) = (one for one in found.roots if one.path == os.path.dirname(target.path))
                 with changing(root.path, self.backup_to, done) as backup:
                     _back_up(disk, root, [plan], (), backup)
@@ -232,12 +239,8 @@ class _Repair:
         """Put back the quarantined segments that reach further than their log."""
         disk, done = self.disk, self.done
         for target, report in self.found.partitions:
-            wanted = (
-                one.fix is Fix.REBUILD or target.path in continued
-                for one in report.findings
-                if one.kind == QUARANTINE
-            )
-            if self.scope.has(target.name) and any(wanted):
+            fixes = {one.fix for one in report.findings if one.kind == QUARANTINE}
+            if self.scope.has(target.name) and fixes and (Fix.REBUILD in fixes or target.path in continued):
                 with changing(os.path.dirname(target.path), self.backup_to, done) as backup:
                     create_backup(backup)
                     _keep_files(disk, target.path, backup)
@@ -252,79 +255,50 @@ class _Repair:
                 self.changed.add(target.path)
         self._read_back()
 
-    def repair_logs(
-        self,
-        mode: str,
-        batches: Mapping[str, Batches] | None = None,
-        older: Collection[str] = (),
-        restored: str | None = None,
-        *,
-        only_tiered: bool = False,
-    ) -> None:
+    def repair_logs(self, batches: Mapping[str, Batches]) -> None:
         """Plan the repair of every log, so that a refusal changes nothing, and then apply the plans."""
-        found, plans, created = self.found, dict[str, Plan](), list[str]()
-        staged = {
-            path: {first: list(at) for first, at in one.items()} for path, one in (batches or {}).items()
-        }
+        found, plans, staged = self.found, dict[str, Plan](), list[Staged]()
+        missing = missing_logs(found, self.scope.has)
         try:
-            self._create_missing(created)
-            for target, report in found.partitions:
-                if not self.scope.has(target.name) or (
-                    only_tiered and not (report.has_remote_tier and losses_of(report))
-                ):
-                    continue
-                own_mode = "drop-batches" if target.path == restored else mode
-                is_new = target.path in created and mode != "lossless" and not self.scope.offsets
-                own = staged.setdefault(target.path, {})
-                if plan := self._plan(
-                    (target, report), own_mode, own, is_older=target.path in older, recover=is_new
-                ):
+            self._create(missing)
+            for target, report in (one for one in found.partitions if self.scope.has(one[0].name)):
+                staged.append({first: list(at) for first, at in batches.get(target.path, {}).items()})
+                if plan := self._plan((target, report), staged[-1], is_missing=target.path in missing):
                     plans[target.path] = plan
-            self._remove_unused([path for path in created if path not in plans])
-            for root in found.roots if plans or not only_tiered else ():
+            unused = missing.keys() - plans.keys()
+            found.partitions = [one for one in found.partitions if one[0].path not in unused]
+            for root in found.roots:
                 with changing(root.path, self.backup_to, self.done) as backup:
-                    self._repair_root(root, plans, backup, mode)
+                    self._repair_root(root, plans, backup)
         finally:
-            remove_staged(self.disk, staged.values())
-            self._remove_unused(
-                [path for path in created if self.disk.is_dir(path) and not self.disk.list_dir(path)]
-            )
+            remove_staged(self.disk, staged)
+            for path in missing:
+                with suppress(OSError):  # it is not empty if the repair has made it a log
+                    self.disk.remove_dir(path)
         self._read_back()
 
-    def _create_missing(self, created: list[str]) -> None:
-        """Let an empty directory stand for each missing log. It has lost what any checkpoint shows."""
-        for root in self.found.roots:
-            ends: dict[str, int] = {}
-            for one in root.findings:
-                name = os.path.basename(one.file)
-                if one.kind == "missing-log" and self.scope.has(name):
-                    ends[one.file] = max(ends.get(one.file, 0), one.loss.records)
-                    self.disk.make_dir(one.file)
-            created += ends
-            targets = partitions_to_examine(
-                self.disk, replace(root, findings=[]), self.found.cluster, live=False
-            )
-            for target in (one for one in (targets if ends else ()) if one.path in ends):
-                points = root.offsets.setdefault(checkpoint_file.RECOVERY_POINT_FILE, {})
-                points[TopicPartition(target.topic, target.partition)] = ends[target.path]
-                self.found.partitions.append(examine_stand_in(self.found, target, ends[target.path]))
+    def _create(self, missing: Mapping[str, int]) -> None:
+        """Let an empty directory stand for each missing log, which has then lost its end."""
+        for path in missing:
+            self.disk.make_dir(path)
+        for root in self.found.roots if missing else ():
+            quiet = replace(root, findings=[])
+            for target in partitions_to_examine(self.disk, quiet, self.found.cluster, live=False):
+                if target.path not in missing:
+                    continue
+                root.offsets.setdefault(RECOVERY_POINT_FILE, {})[target.key] = missing[target.path]
+                self.found.partitions.append(examine_stand_in(self.found, target, missing[target.path]))
 
-    def _remove_unused(self, paths: Collection[str]) -> None:
-        self.found.partitions = [one for one in self.found.partitions if one[0].path not in paths]
-        for path in paths:
-            remove_tree(self.disk, path)
-
-    def _plan(
-        self, partition: Partition, mode: str, staged: Staged, *, is_older: bool, recover: bool
-    ) -> Plan | None:
-        (target, report), copy = partition, self.copies.get(partition[0].path)
-        may_split = partial(may_skip, partition, "drop-batches" if is_older else mode, self.scope)
-        with ask_sources(
-            self.disk, self.found, partition, staged, may_split, copy=copy, is_trusted=self.trusts_copies
-        ) as sources:
+    def _plan(self, partition: Partition, staged: Staged, *, is_missing: bool) -> Plan | None:
+        (target, report), disk, scope = partition, self.disk, self.scope
+        mode = "drop-batches" if target.path == self.restored else self.mode
+        copy, is_older = self.copies.get(target.path), target.path in self.older
+        may_split = partial(may_skip, partition, "drop-batches" if is_older else mode, scope)
+        asking = ask_sources(disk, self.found, partition, staged, may_split, copy, self.trusts_copies)
+        with asking as sources:
             plan = plan_repair(
-                self.disk, target, report, mode, recover=recover, batches=staged, scope=self.scope,
-                objections=[source.objection for source in sources], is_older=is_older,
+                disk, target, report, mode, recover=is_missing and mode != "lossless" and not scope.offsets,
+                batches=staged, scope=scope, objections=[one.objection for one in sources], is_older=is_older,
             )  # fmt: skip
         for source in sources:
             self.changed.add(target.path)  # it has changed the findings
@@ -332,14 +306,14 @@ class _Repair:
                 self.done.record(source.name, text)
         return plan
 
-    def _repair_root(self, root: RootReport, needed: Mapping[str, Plan], backup: Backup, mode: str) -> None:
+    def _repair_root(self, root: RootReport, needed: Mapping[str, Plan], backup: Backup) -> None:
         disk, scope, done = self.disk, self.scope, self.done
         mine = [pair for pair in self.found.partitions if os.path.dirname(pair[0].path) == root.path]
         of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
         unlisted = {
             one.file
             for one in root.findings
-            if one.kind == BACKUP_FILE and mode != "lossless" and not scope.offsets
+            if one.kind == BACKUP_FILE and self.mode != "lossless" and not scope.offsets
             if scope.has(os.path.basename(os.path.dirname(one.file)))
         }
         if not (of_root or unlisted or any(target.path in needed for target, _ in mine)):
@@ -358,7 +332,7 @@ class _Repair:
         for target, report in mine:
             # The raised recovery points and the loss of the clean shutdown marker must hide nothing.
             # Where neither changes the verdict, a log that was not named stays online if it was.
-            point = points.get(TopicPartition(target.topic, target.partition))
+            point = points.get(target.key)
             is_left_alone = (
                 not scope.has(target.name) and point is not None and point == target.recovery_point
             )
@@ -381,8 +355,7 @@ class _Repair:
         unlist(disk, root.path, lambda path: path in unlisted or os.path.dirname(path) == root.path)
 
     def _apply(self, root: RootReport, plan: Plan, points: dict[TopicPartition, int], backup: Backup) -> None:
-        disk, done, target = self.disk, self.done, plan.target
-        key = TopicPartition(target.topic, target.partition)
+        disk, done, target, key = self.disk, self.done, plan.target, plan.target.key
         self.changed.add(target.path)
         if plan.puts_back:
             done.hold_expiry(disk, root.path, target.name)
@@ -396,7 +369,7 @@ class _Repair:
                 _write_recovery_points(disk, root, points)
             done.record(target.path, f"ends at offset {plan.known_end}; later offsets will be used again")
         if plan.log_start is not None and target.topic != METADATA_TOPIC:
-            set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, plan.log_start)
+            set_offset(disk, root, LOG_START_OFFSET_FILE, target, plan.log_start)
             done.record(target.path, f"starts at offset {plan.log_start}")
         if plan.rebuild:
             end = _rebuild(disk, root, plan, points.get(key), done)
@@ -421,7 +394,7 @@ def _has_changed(disk: Disk, plan: Plan, path: str) -> bool:
 
 
 def set_offset(disk: Disk, root: RootReport, name: str, target: PartitionToExamine, offset: int) -> None:
-    offsets, key = root.offsets.get(name, {}), TopicPartition(target.topic, target.partition)
+    offsets, key = root.offsets.get(name, {}), target.key
     if offsets.get(key) != offset:
         checkpoint_file.write_offsets(disk, f"{root.path}/{name}", offsets | {key: offset})
         root.offsets[name] = offsets | {key: offset}
@@ -430,7 +403,7 @@ def set_offset(disk: Disk, root: RootReport, name: str, target: PartitionToExami
 def reset_cleaner(disk: Disk, root: RootReport, target: PartitionToExamine) -> None:
     """Have a log compacted again, or a deleted key could return. The entry stays, as evidence of its gaps."""
     name = checkpoint_file.CLEANER_OFFSET_FILE
-    if (target.topic, target.partition) in root.offsets.get(name, {}):
+    if target.key in root.offsets.get(name, {}):
         set_offset(disk, root, name, target, 0)
 
 
@@ -457,19 +430,14 @@ def _keep_files(disk: Disk, directory: str, backup: Backup) -> None:
 
 def _drop_invalid_log_starts(disk: Disk, root: RootReport, mine: Partitions, done: Repaired) -> None:
     """Remove checkpointed log start offsets past the log end, or recovery would quarantine the records."""
-    starts = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
-    wrong = {
-        key
-        for target, report in mine
-        if (key := TopicPartition(target.topic, target.partition)) in starts
-        and target.path == f"{root.path}/{target.name}"
-        and root.start_is_wrong(key, report)
-    }
+    starts = root.offsets.get(LOG_START_OFFSET_FILE, {})
+    logs = _checkpointed_logs(root, mine)
+    wrong = {key for key, report in logs.items() if key in starts and root.start_is_wrong(key, report)}
     if wrong:
         right = {key: offset for key, offset in starts.items() if key not in wrong}
-        path = f"{root.path}/{checkpoint_file.LOG_START_OFFSET_FILE}"
+        path = f"{root.path}/{LOG_START_OFFSET_FILE}"
         checkpoint_file.write_offsets(disk, path, right)
-        root.offsets[checkpoint_file.LOG_START_OFFSET_FILE] = right
+        root.offsets[LOG_START_OFFSET_FILE] = right
         done.record(path, "rewritten without log start offsets past the log end")
 
 
@@ -492,7 +460,7 @@ def _recovery_points(root: RootReport, mine: Partitions) -> dict[TopicPartition,
     Raises:
         CannotRepairError: a log has no recovery point, and its end is unknown.
     """
-    points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
+    points = dict(root.offsets.get(RECOVERY_POINT_FILE, {}))
     for key, report in _checkpointed_logs(root, mine).items():
         if not report.readable and key not in points:
             raise CannotRepairError(
@@ -512,14 +480,14 @@ def _recovery_points(root: RootReport, mine: Partitions) -> dict[TopicPartition,
 
 def _checkpointed_logs(root: RootReport, partitions: Partitions) -> dict[TopicPartition, PartitionReport]:
     return {
-        TopicPartition(target.topic, target.partition): report
+        target.key: report
         for target, report in partitions
         if target.path == f"{root.path}/{target.name}" and target.topic != METADATA_TOPIC
     }
 
 
 def _write_recovery_points(disk: Disk, root: RootReport, points: dict[TopicPartition, int]) -> None:
-    checkpoint_file.write_offsets(disk, f"{root.path}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
+    checkpoint_file.write_offsets(disk, f"{root.path}/{RECOVERY_POINT_FILE}", points)
 
 
 def _remove_clean_marker(disk: Disk, root: RootReport) -> None:
@@ -604,12 +572,15 @@ def _rewrite_text(disk: Disk, rewrite: SegmentRewrite) -> str:
 def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: Repaired) -> int:
     """Rebuild the derived files and quarantine a torn end by running log recovery; return the log end."""
     target = plan.target
-    key = TopicPartition(target.topic, target.partition)
-    start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
+    start = root.offsets.get(LOG_START_OFFSET_FILE, {}).get(target.key, 0)
     for name in disk.list_dir(target.path) if target.topic == METADATA_TOPIC else ():
         stem, dot, suffix = name.partition(".")
         if dot + suffix in SEGMENT_SUFFIXES and not disk.exists(f"{target.path}/{stem}{LOG_SUFFIX}"):
             disk.unlink(f"{target.path}/{name}")  # no checkpoint could say that their segment is given up
+    evidence = _evidence_after(plan, point, start)
+    if any(one.kind == MISSING_START for one in plan.taken):
+        accept_missing_segments(disk, target.path)
+        evidence = replace(evidence, has_outdated_notes=False)
     try:
         opening = OpeningLog(
             directory=LogDirectory(disk, root.path),
@@ -621,7 +592,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
             cache=SegmentCache(),
             deletions=PendingDeletions(disk),
             random_below=SystemEntropy().random_below,
-            evidence=_evidence_after(plan, point, start),
+            evidence=evidence,
             producer_expiration_ms=EVERYTHING,  # the broker's setting is unknown, so it expires them
             names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],
         )
@@ -634,7 +605,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
         with suppress(FileNotFoundError):
             disk.unlink(f"{target.path}/{name}")
     if opening.has_lowered_start:
-        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, log.log_start_offset)
+        set_offset(disk, root, LOG_START_OFFSET_FILE, target, log.log_start_offset)
         done.record(target.path, f"starts at offset {log.log_start_offset}")
     if opening.has_unwanted_segments:
         done.record(target.path, f"segments before offset {log.log_start_offset} quarantined")
@@ -659,7 +630,7 @@ def _write_checkpoints(
     for name in OFFSET_FILES:
         path = f"{root.path}/{name}"
         known = root.offsets.get(name)
-        is_points = name == checkpoint_file.RECOVERY_POINT_FILE
+        is_points = name == RECOVERY_POINT_FILE
         before = points if is_points else known or {}
         # Without the metadata, a log that is gone may be lost too.
         offsets = {
@@ -674,12 +645,9 @@ def _write_checkpoints(
                     offsets[key] = min(max(offsets[key], 0), log.log_end_offset)
                 elif known is None and name == checkpoint_file.HIGH_WATERMARK_FILE:
                     offsets[key] = log.log_end_offset
-        if known is None or offsets != known:
-            if known is None and not disk.exists(path):
-                continue
+        is_outdated = disk.exists(path) if known is None else offsets != known
+        if is_outdated or is_points:
             checkpoint_file.write_offsets(disk, path, offsets)
             root.offsets[name] = offsets
-            if path in reported:
+            if is_outdated and path in reported:
                 done.record(path, "rebuilt from the logs")
-        elif is_points:
-            checkpoint_file.write_offsets(disk, path, offsets)

@@ -15,7 +15,7 @@ from itertools import chain
 from barnabas.base.uuids import uuid_text
 from barnabas.offline.doctor.backup_mark import compare_files, listed_files
 from barnabas.offline.doctor.directory import RootReport, examine_root
-from barnabas.offline.doctor.examination import Examination
+from barnabas.offline.doctor.examination import Examination, missing_logs
 from barnabas.offline.doctor.findings import MISSING_START, Severity
 from barnabas.offline.doctor.losses import Partition, give_up, may_skip
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
@@ -96,6 +96,8 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
         disk.rename(incoming.path, path)
         disk.sync_dir(root.path)
         done.record(path, f"restored from {copy}, with offsets {start} to {report.written_end_offset - 1}")
+    with suppress(OSError):  # `changing` has reported it
+        file_calls.give_to_directory_owners(path, since_s=0)  # the copies keep their old times
     examine_again(found, jobs=1, changed=[path])
     repaired = repair(found, mode="lossless", backup_to=backup_to, restored=path)
     repaired.actions = list(dict.fromkeys(done.actions + repaired.actions))
@@ -202,8 +204,7 @@ def repair_from(
     name = str(identify(OsDisk(), found, copy))
     if not scope.has(name):
         raise CannotRepairError(f"{copy} is a copy of {name}, which --partition does not name")
-    paths = [target.path for target, _ in found.partitions]
-    paths += [one.file for one in found.all_findings() if one.kind == "missing-log"]
+    paths = [target.path for target, _ in found.partitions] + list(missing_logs(found))
     copies = {path: copy for path in paths if os.path.basename(path) == name}
     if not copies:
         raise CannotRepairError(f"{name} has no directory to take batches into; use --restore")

@@ -12,7 +12,7 @@ from itertools import chain, pairwise
 
 from barnabas.offline.doctor.batches import records_in
 from barnabas.offline.doctor.examination import Examination
-from barnabas.offline.doctor.findings import CannotRepairError, Finding, Fix, Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import CannotRepairError, Finding, Fix, Loss, PartitionReport, derived
 from barnabas.offline.doctor.losses import Partition, losses_of, offsets_options
 from barnabas.offline.doctor.partition import PartitionToExamine
 from barnabas.offline.doctor.remote import history_of, objects_of
@@ -37,7 +37,6 @@ from barnabas.storage.repair.replacement import (
 from barnabas.storage.repair.survey import BIT, LOG_END, NO_END, Damage
 from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
-from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.tiered.layout import RemoteSegment
 from barnabas.tiered.objects import PartitionObjects
@@ -61,13 +60,12 @@ _CUT = "the log would be cut before them"
 
 
 @contextmanager
-def ask_sources(
+def ask_sources(  # noqa: PLR0917 - the last two belong together
     disk: Disk,
     found: Examination,
     partition: Partition,
     staged: Staged,
     may_split: Callable[[Finding], bool],
-    *,
     copy: str | None = None,
     is_trusted: bool = False,
 ) -> Iterator[list["NamedCopy"]]:
@@ -117,16 +115,13 @@ def downloaded_losses(
         _lose_only_from(report, segments[-1].base_offset)
     losses = [one.loss.offsets for one in losses_of(report).values()]
     for lost in losses:
-        if (
-            sum(s.size for s in segments if s.base_offset in lost and s.end_offset - 1 in lost)
-            > SEGMENT_BYTES_MAX
-        ):
+        inside = (one for one in segments if one.base_offset in lost and one.end_offset - 1 in lost)
+        if sum(one.size for one in inside) > SEGMENT_BYTES_MAX:
             raise CannotRepairError(
                 f"the remote tier has more of what {target.name} lacks than fits a segment. Move its "
                 "directory away, and repair with --remote-url: it then needs only the newest remote segment"
             )
-    key = TopicPartition(target.topic, target.partition)
-    folder = f"{os.path.dirname(target.path)}/{delete_name(key, os.urandom(16).hex())}"
+    folder = f"{os.path.dirname(target.path)}/{delete_name(target.key, os.urandom(16).hex())}"
     disk.make_dir(folder)
     try:
         for segment in segments:
@@ -141,7 +136,7 @@ def _lose_only_from(report: PartitionReport, offset: int) -> None:
     """Shorten the loss of a log without segments, which need not get its first offsets back."""
     for number, one in enumerate(report.findings):
         if one.kind == LOG_END and one.loss.first_offset < offset <= one.loss.last_offset:
-            loss = replace(one.loss, first_offset=offset, records=one.loss.last_offset + 1 - offset)
+            loss = one.loss.over(range(offset, one.loss.offsets.stop))
             report.findings[number] = replace(one, offset=offset, loss=loss)
 
 
@@ -183,14 +178,9 @@ def stage_lost(
     guesses = {_as_loss(disk, one): one for one in report.findings if one.kind == BIT}
     if not losses and not guesses:
         return {}
-    files = {
-        copy: segments_in(disk, copy) if copy else [],
-        remote: segments_in(disk, remote) if remote else [],
-        QUARANTINE: quarantined_segments(disk, target.path),
-    }
-    sources: dict[Hashable, Source] = {
-        name: FileSource(disk, paths) for name, paths in files.items() if paths
-    }
+    files = {name: segments_in(disk, name) for name in (copy, remote) if name}
+    files[QUARANTINE] = quarantined_segments(disk, target.path)
+    sources: dict[Hashable, Source] = {name: FileSource(disk, at) for name, at in files.items() if at}
     epochs, batches = read_epochs(disk, target.path), {}
     has_gaps = is_compacted(found, target)
 
@@ -221,7 +211,7 @@ def stage_lost(
 def is_compacted(found: Examination, target: PartitionToExamine) -> bool:
     """Without the metadata, only the cleaner's checkpoint shows compaction."""
     return (target.compacted and found.cluster.image is not None) or any(
-        (target.topic, target.partition) in root.offsets.get(CLEANER_OFFSET_FILE, {}) for root in found.roots
+        target.key in root.offsets.get(CLEANER_OFFSET_FILE, {}) for root in found.roots
     )
 
 
@@ -319,9 +309,7 @@ class NamedCopy:
                 self._replace(finding, [loss])
                 return None
             if not self._is_trusted:
-                return _COMPACTED.format(
-                    count=sum(one.records_count for one in headers if not one.is_control)
-                )
+                return _COMPACTED.format(count=sum(h.records_count for h in headers if not h.is_control))
             # Its gaps count as compaction, as far as the copy reaches.
             goes_on = base_offset_of(self._segments[-1]) >= offsets.stop
             first = max(offsets.start, base_offset_of(self._segments[0]))
@@ -338,11 +326,7 @@ class NamedCopy:
             return _TRANSACTIONS
         if not has_epochs:
             path, cause = f"{self._target.path}/{LEADER_EPOCH_FILE}", "lacks the epochs of the remote tier"
-            self._report.add(
-                Finding(
-                    severity=Severity.DERIVED, kind="leader-epochs", file=path, cause=cause, fix=Fix.SET_ASIDE
-                )
-            )
+            self._report.add(derived("leader-epochs", path, cause, Fix.SET_ASIDE))
         for run in runs:
             self._stage(run, is_padded=True)
         self._replace(finding, list(self._split(loss, offsets, runs, headers)))
@@ -358,10 +342,8 @@ class NamedCopy:
         chain = log_notes.chain_of({one.base_offset: one for one in stored}, base, loss.loss.last_offset + 1)
         if not chain or evidence is None or evidence.has_outdated_notes:
             return {corrupt}
-        return {
-            corrupt,
-            corrupt + sum(one.size for one in chain) - (disk.size(loss.file) if is_segment else 0),
-        }
+        present = disk.size(loss.file) if is_segment else 0
+        return {corrupt, corrupt + sum(one.size for one in chain) - present}
 
     def _stage(self, offsets: range, *, is_padded: bool = False) -> None:
         """Write its batches of a range to a file. Padding keeps a gap at the end from looking like a loss."""
@@ -388,7 +370,7 @@ class NamedCopy:
         bounds = sorted({offsets.start, offsets.stop, *chain(*((run.start, run.stop) for run in runs))})
         part = replace(loss, fix=Fix.DROP if loss.fix is Fix.CUT else loss.fix)
         for first, stop in pairwise(bounds):
-            lost = Loss(first_offset=first, last_offset=stop - 1, records=stop - first)
+            lost = Loss.of(range(first, stop))
             yield replace(part, offset=first, loss=lost, leader_epoch=epochs.get(first, loss.leader_epoch))
             part = replace(part, position=part.end)  # the corrupt bytes are removed once
 

@@ -17,6 +17,9 @@ from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.storage.swap_files import SWAP_SUFFIX
 from barnabas.system.disk import Disk
 
+UNPROVABLE = -1
+"""The size in a note on missing first segments that must not return, as their tombstones may be gone."""
+
 
 def gone_segments(
     notes: Iterable[SegmentNote], sizes: Mapping[int, int], names: Collection[str]
@@ -53,7 +56,16 @@ def disbelieve_notes(disk: Disk, path: str, sizes: Mapping[int, int]) -> None:
         log_notes.write_segments(disk, path, believed)
         sync_files(disk, [f"{path}/{log_notes.SEGMENTS_FILE}"])
     if missing := log_notes.read_missing_start(disk, path):
-        log_notes.write_missing_segments(disk, path, [SegmentNote(missing.start, 0, missing.stop, 0)])
+        log_notes.write_missing_segments(
+            disk, path, [SegmentNote(missing.start, UNPROVABLE, missing.stop, 0)]
+        )
+
+
+def accept_missing_segments(disk: Disk, path: str) -> None:
+    """Let first segments come back after `disbelieve_notes`, as an operator has chosen. Raises OSError."""
+    notes = log_notes.read_missing_segments(disk, path)
+    if any(note.size == UNPROVABLE for note in notes):
+        log_notes.write_missing_segments(disk, path, [note for note in notes if note.size != UNPROVABLE])
 
 
 def _was_being_replaced(base_offset: int, names: Collection[str]) -> bool:

@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from barnabas.storage import log_notes
+from barnabas.storage.loading.gone_segments import UNPROVABLE
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import HOLE
 from barnabas.storage.log_notes import SegmentNote
@@ -95,8 +96,8 @@ def _is_whole(disk: Disk, path: str, base: int, end: int, noted: Mapping[int, Se
         size = file.size()
     if verifier.flaw is not None:
         return False
-    if size and any(one.base_offset <= base < one.next_base and not one.size for one in noted.values()):
-        return False  # see `disbelieve_notes`
+    if any(one.base_offset <= base < one.next_base and one.size == UNPROVABLE for one in noted.values()):
+        return False
     chain = log_notes.chain_of(noted, base, end)
     is_as_noted = bool(chain) and chain[-1].next_base == end and size == sum(note.size for note in chain)
     return verifier.next_offset == end or is_as_noted

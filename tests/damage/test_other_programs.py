@@ -1,0 +1,137 @@
+"""What Apache Kafka or an earlier release has done to a log, without writing today's notes."""
+
+import shutil
+
+import pytest
+
+from barnabas.net import local_client
+from harness import kafka
+from harness.batches import build_batch
+from harness.broker import BarnabasBroker
+from harness.releases import release_program
+from harness.waiting import wait_until
+from harness.wire import Wire
+from tests.cluster import requests
+from tests.damage.files_on_disk import (
+    PROMPT,
+    TOPIC,
+    append,
+    batch,
+    create,
+    doctor,
+    move_segments,
+    segment,
+    served,
+    serving,
+)
+
+NO_CLEANER = "log.cleaner.enable=false"
+
+
+@pytest.fixture
+def data(tmp_path):
+    """A compacted log with 200 keys, and a copy of it in `backup`."""
+    with serving(tmp_path / "data", NO_CLEANER) as (_, wire):
+        create(wire, cleanup_policy="compact,delete", min_cleanable_dirty_ratio="0", delete_retention_ms="0")
+        append(wire, range(200))
+    shutil.copytree(tmp_path / "data", tmp_path / "backup")
+    return tmp_path / "data"
+
+
+def take_from_backup(data, *options):
+    return doctor(data, "--repair", "lossless", "--copy-from", data.parent / "backup/orders-0", *options)
+
+
+def has_value(data, offset):
+    try:
+        return any(b"value %03d" % offset in path.read_bytes() for path in data.glob("orders-0/*.log"))
+    except FileNotFoundError:  # the cleaner has just replaced that segment
+        return True
+
+
+@pytest.mark.interop
+@pytest.mark.java
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_keys_that_apache_kafka_has_compacted_away_are_not_missed_and_do_not_return(
+    data, tmp_path, caplog, is_killed
+):
+    settings = {"log.cleaner.backoff.ms": "50", "log.segment.delete.delay.ms": "0"}
+    with (
+        kafka.running(tmp_path / "kafka", data_dir=data, overrides=settings) as broker,
+        Wire(broker.port) as wire,
+    ):
+        wait_until(lambda: not wire.fetch(TOPIC, 0).error_code, "a leader")
+        for offset in range(30, 60):
+            wire.append(TOPIC, build_batch([None], key=b"%03d" % offset))
+
+        def is_compacted_away():
+            wire.append(TOPIC, batch(999))
+            return not segment(data, 30).exists() and not list(data.glob("orders-0/*.deleted"))
+
+        wait_until(is_compacted_away, "the cleaner")
+        if is_killed:
+            broker.kill()
+    assert "gone-segment" not in doctor(data)[1]
+    take_from_backup(data)
+    with serving(data, NO_CLEANER):
+        pass
+    assert ("are gone" in caplog.text, "gone-segment" in doctor(data)[1]) == (False, False)
+    take_from_backup(data)
+    assert not [offset for offset in range(30, 60) if has_value(data, offset)]
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_notes_prove_nothing_after_another_broker_has_run(data, caplog, is_offline):
+    (data / ".lock").unlink()  # as Apache Kafka does at shutdown
+    move_segments(data / "orders-0", data.parent / "away", 30)
+    if is_offline:
+        segment(data, 90).unlink()
+    assert (served(data, NO_CLEANER) is None, "are gone" in caplog.text) == (is_offline, False)
+    output = take_from_backup(data)[1]
+    assert ("add --trust-copy" in output, "gone-segment" in output) == (is_offline, False)
+    assert not has_value(data, 30)
+
+
+@pytest.mark.extended
+def test_missing_first_segments_come_back_only_on_trust_after_another_broker_has_run(data):
+    move_segments(data / "orders-0", data.parent / "away", 0)
+    assert served(data, NO_CLEANER)[0] == 30
+    (data / ".lock").unlink()
+    served(data, NO_CLEANER)
+    move_segments(data.parent / "away", data / "orders-0", 0)
+    assert served(data, NO_CLEANER)[0] == 30
+    assert len(list(data.glob("orders-0/*.quarantine"))) == 1
+    assert "add --trust-copy" in take_from_backup(data)[1]
+    assert take_from_backup(data, "--trust-copy")[0] == 0
+    assert served(data, NO_CLEANER)[0] == 0
+
+
+def is_compacting(data):
+    statistics = local_client.ask(local_client.socket_path(str(data)), "statistics", timeout_s=60)
+    return statistics["log_cleaner"] and statistics["log_cleaner"]["running"]
+
+
+@pytest.mark.extended
+def test_a_purge_that_release_0_12_0_left_unfinished_is_finished(data, tmp_path, caplog):
+    slow_cleaner = {"log.cleaner.io.max.bytes.per.second": "100", "log.cleaner.backoff.ms": "20"}
+    program = release_program("28bbe3d8", tmp_path)
+    with (
+        BarnabasBroker(tmp_path / "old", data_dir=data, overrides=slow_cleaner, program=program) as broker,
+        Wire(broker.port) as wire,
+    ):
+        wait_until(lambda: is_compacting(data), "a compaction")
+        assert not requests.result(wire.ask(requests.delete_records(TOPIC, 60), 2)).error_code
+    assert segment(data, 0).exists()
+    assert served(data, NO_CLEANER, *PROMPT)[0] == 60
+    assert (segment(data, 0).exists(), list(data.glob("orders-0/*.quarantine"))) == (False, [])
+    assert "were put before" not in caplog.text
+
+
+@pytest.mark.extended
+def test_purged_segments_of_a_compacted_log_that_are_put_back_are_quarantined(data):
+    with serving(data, NO_CLEANER) as (_, wire):
+        assert not requests.result(wire.ask(requests.delete_records(TOPIC, 60), 2)).error_code
+    shutil.copy(segment(data.parent / "backup", 30), data / "orders-0")
+    assert served(data, NO_CLEANER)[0] == 60
+    assert len(list(data.glob("orders-0/*.quarantine"))) == 1
