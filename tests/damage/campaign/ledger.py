@@ -47,7 +47,8 @@ class Ledger:
         self.gone, self.in_neither_tier, self.refused = {}, set(), set()
         self.below_start, self.is_stuck = set(), False
         self._store = StoreWatch(site, clients)
-        self._purged, self._undone, self._lost_tombstones = set(), set(), set()
+        self._purged, self._may_return = set(), set()
+        self._undone, self._lost_tombstones = set(), set()
         self._trusted, self._given_up = [], set()
         self._start = 0
         self._visible = set()
@@ -100,7 +101,7 @@ class Ledger:
     def went_back(self, backup):
         """A standalone broker's log is a backup's now, which knows of no later tombstone or purge."""
         self._undone |= set(self._clients.history[backup.written :])
-        self._purged -= {one for one in backup.records if one.offset >= backup.start}
+        self._may_return |= {one for one in backup.records if one.offset >= backup.start}
 
     def restored(self, backup, start, *, is_whole_broker):
         """Owe a backup's records instead of the log's. A whole broker also forgets the later uploads."""
@@ -109,7 +110,7 @@ class Ledger:
             remote = {one for one in remote if one.offset < backup.end}
             self._store.forget_purges()
             self._purged = {one for one in self._purged if one.offset < backup.start}
-        purged = set() if is_whole_broker or not self._site.has_store else set(self._purged)
+        purged = set() if is_whole_broker or not self._site.has_store else self._purged
         self.went_back(backup)
         self.held.clear()
         self.held[1] = {one for one in backup.records - purged if one.offset >= start}
@@ -196,7 +197,8 @@ class Ledger:
             where = f"broker {node_id}"
             assert served == sorted(set(served), key=lambda one: one.offset), f"{where} repeats offsets"
             assert not (wrong := set(served) - self._clients.written), f"{where} invents {_text(wrong)}"
-            assert not (purged := self._purged & set(served)), f"{where} serves the purged {_text(purged)}"
+            purged = (self._purged - self._may_return) & set(served)
+            assert not purged, f"{where} serves the purged {_text(purged)}"
             needed = self._without_superseded(owed, visible)
             lost = needed - set(served)
             if "compacted" in self._clients.features:
