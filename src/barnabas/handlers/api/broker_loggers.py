@@ -128,6 +128,7 @@ MODULES: Final = (
     "barnabas.system.descriptors",
     "barnabas.system.locks",
     "barnabas.tiered.objects",
+    "barnabas.tiered.purges",
     "barnabas.tiered.task",
     "barnabas.tiered.topics",
     "barnabas.redrive.jobs",
