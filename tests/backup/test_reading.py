@@ -35,7 +35,6 @@ def opened(monkeypatch):
         return open_readonly(disk, path)
 
     monkeypatch.setattr(OsDisk, "open_readonly", counting)
-    monkeypatch.setattr("barnabas.offline.doctor.examination.check_formats", lambda *_: None)  # one header
     return counts
 
 

@@ -98,7 +98,7 @@ def test_doctor_fails_on_an_old_message_format_and_leaves_the_segment_unchanged(
     for options in (), ("--repair", "truncate"):
         done = run("doctor", tmp_path, *options)
         assert done.exit_code
-        assert "holds message format 1" in done.stderr
+        assert "the records have message format 1" in done.output
     assert segment.read_bytes() == message
 
 

@@ -21,7 +21,7 @@ from barnabas.metadata.features import (
     SUPPORTED_FEATURES,
 )
 from barnabas.metadata.image import MetadataDelta, MetadataImage
-from barnabas.metadata.snapshot_records import CORDONED_SINCE
+from barnabas.metadata.snapshot_records import CORDONED_SINCE, DIRECTORIES_SINCE
 from barnabas.net.contracts import Timer
 from barnabas.protocol import messages as m
 
@@ -51,6 +51,7 @@ class Membership:
     Attributes:
         broker_epoch: -1 until registered.
         obstacle: why the broker is not registered yet.
+        on_directories_known: called once a repeated registration has named the log directories.
     """
 
     def __init__(
@@ -58,6 +59,9 @@ class Membership:
     ) -> None:
         self.broker_epoch = -1
         self.obstacle = _NO_PROGRESS
+        self.on_directories_known: Callable[[], None] = lambda: None
+        self._registration: m.BrokerRegistrationRequest | None = None
+        self._is_repeating = False
         self._quorum = quorum
         self._observer = observer
         self._settings = settings
@@ -149,8 +153,10 @@ class Membership:
         def received(response: Any) -> None:
             code = ErrorCode.REQUEST_TIMED_OUT if response is None else response.error_code
             if code == ErrorCode.NONE:
+                is_first, self._registration = self._registration is None, request
                 self.broker_epoch, self.obstacle = response.broker_epoch, _NO_PROGRESS
-                self._heartbeat()
+                if is_first:
+                    self._heartbeat()
             elif code in _REFUSALS:
                 self._fail(f"the controller refused the registration: {_REFUSALS[code]}")
             else:
@@ -228,6 +234,25 @@ class Membership:
             b.in_controlled_shutdown and not b.fenced for b in image.brokers.values()
         ):
             self._heartbeat_now()
+        if (
+            self._registration is not None
+            and self.is_in_image
+            and image.metadata_version >= DIRECTORIES_SINCE
+        ):
+            self._register_directories(self._registration, bool(image.brokers[self._node_id].log_dirs))
+
+    def _register_directories(self, request: m.BrokerRegistrationRequest, are_known: bool) -> None:
+        """Register again if metadata.version was too old to keep the directories (KAFKA-16757).
+
+        The controller amends the registration of the same incarnation, which keeps its epoch.
+        """
+        if not are_known and not self._is_repeating:
+            self._is_repeating = True
+            _log.info("registering again, because metadata.version now has log directories")
+            self._register(request)
+        elif are_known and self._is_repeating:
+            self._is_repeating = False
+            self.on_directories_known()
 
     def _heartbeat_now(self) -> None:
         if self._next is None:

@@ -206,7 +206,10 @@ class MetadataObserver:
 
         self._channel.send(self._quorum.address, request, received, _WAIT_MS + self._timeout_ms)
 
-    def _try_another(self, why: str, again: Callable[[], None]) -> None:
+    def _try_another(self, why: str, again: Callable[[], None], *, has_responded: bool = False) -> None:
+        """Warn of the current address and leave it. `has_responded`: as a controller of this cluster."""
+        if not has_responded:
+            self._quorum.note_silence()
         controller = address_text(*self._quorum.address)
         if self.failures.get(controller) != why:
             self.failures[controller] = why
@@ -354,6 +357,7 @@ class MetadataObserver:
         quorum, data = self._quorum, response.responses[0].partitions[0]
         if data.current_leader.leader_epoch >= quorum.epoch:
             quorum.voters |= {node.node_id: (node.host, node.port) for node in response.node_endpoints}
+        quorum.note_response(is_leader=not data.error_code and quorum.refusals < _REFUSALS_MAX)
         if data.error_code:
             self._redirected(data)
             return
@@ -383,16 +387,16 @@ class MetadataObserver:
     def _redirected(self, data: m.FetchResponsePartitionData) -> None:
         leader = data.current_leader
         self._quorum.note_epoch(leader.leader_epoch)
-        address = self._quorum.voters.get(leader.leader_id, self._quorum.address)
+        address = self._quorum.address_of(leader.leader_id) or self._quorum.address
         if data.error_code == ErrorCode.FENCED_LEADER_EPOCH:
             self._fetch()
         elif data.error_code == ErrorCode.UNKNOWN_LEADER_EPOCH and leader.leader_id >= 0:
             self._leader_of_older_epoch(leader.leader_epoch)
         elif address != self._quorum.address and leader.leader_epoch == self.leader_epoch:
-            self._quorum.switch_to(address)
+            self._quorum.rotate(address)
             self._quorum.connector.call_later(self._backoff_ms, self._fetch)
         else:
-            self._try_another("not the active controller", self._fetch)
+            self._try_another("not the active controller", self._fetch, has_responded=True)
 
     def _leader_of_older_epoch(self, epoch: int) -> None:
         """Skip a controller that has missed an election, or raise if the quorum has gone back in time.
@@ -402,8 +406,7 @@ class MetadataObserver:
         """
         if self._served_epoch is not None and epoch < self._served_epoch:
             self._outdated.add(self._quorum.address)
-            voters = set(self._quorum.voters.values()) or set(self._quorum.known_addresses())
-            if 2 * len(self._outdated & voters) > len(voters):
+            if self._quorum.is_majority(self._outdated):
                 raise MetadataError(
                     f"the controllers were reset or restored: the quorum has had a leader in epoch "
                     f"{self._served_epoch}, but most of its voters are now in an older one, such as the "
@@ -413,6 +416,7 @@ class MetadataObserver:
             f"it is in epoch {epoch}, but this broker has seen epoch {self.leader_epoch}, "
             "so it has missed an election, or was reset or restored",
             self._fetch,
+            has_responded=True,
         )
 
     def _apply_fetched(self, data: Any) -> None:

@@ -26,6 +26,9 @@ RETRY_MS: Final = 100
 METADATA: Final = "metadata"
 """The purpose of the observer's connection, which is the only one that need not reach the leader."""
 
+_PATIENCE_MS: Final = 5000
+"""For how long a search waits for an election among the controllers that respond, before it tries others."""
+
 _BEYOND_ANY_LOG: Final = 2**62
 """A leader responds to a Fetch at this offset at once, without records."""
 
@@ -38,7 +41,8 @@ class Quorum:
 
     Attributes:
         address: of the controller that is believed to be active.
-        voters: the addresses known by node id. They can include former voters.
+        voters: the advertised addresses by node id. They can include former voters.
+        configured: those of `controller.quorum.voters`. Behind NAT, only they may be reachable.
         cluster_id: None until a broker with empty directories has learnt it.
         epoch: the newest quorum epoch that a controller of this cluster has reported.
         refusals: how many connections in a row have reached a node at `address` that is not the leader.
@@ -56,6 +60,7 @@ class Quorum:
         self.connector = connector
         self.address = bootstrap[0]
         self.voters: dict[int, Address] = {}
+        self.configured: dict[int, Address] = {}
         self.cluster_id: str | None = None
         self.epoch = self.refusals = 0
         self.clock = clock
@@ -63,6 +68,12 @@ class Quorum:
         self._node_id = node_id
         self._timeout_ms = timeout_ms
         self._rotations = 0
+        self._responds: dict[Address, bool] = {}  # as a controller of this cluster, when it was last tried
+        self._visited: set[Address] = set()  # in this round of the search
+        self._named: tuple[int, Address] | None = (
+            None  # the epoch and the leader that the search has heard of
+        )
+        self._searching_since_ms: int | None = None
         self._channels: dict[str, Channel] = {}
 
     def channel(self, purpose: str) -> Channel:
@@ -105,11 +116,71 @@ class Quorum:
             for channel in self._channels.values():
                 channel.reset("the active controller changed")
 
-    def rotate(self) -> None:
-        """Try the next known controller."""
-        known = self.known_addresses()
-        self._rotations += 1
-        self.switch_to(known[self._rotations % len(known)])
+    def address_of(self, node_id: int) -> Address | None:
+        """Return a voter's configured address, or the advertised one if that has a better chance."""
+        configured, advertised = self.configured.get(node_id), self.voters.get(node_id)
+        if configured is None or (
+            advertised and not self._is_likely(configured) and self._responds.get(advertised, True)
+        ):
+            return advertised
+        return configured
+
+    def is_majority(self, addresses: set[Address]) -> bool:
+        """Whether these are the addresses of most voters. If none is known, each address counts."""
+        if not self.voters:
+            return 2 * len(addresses.intersection(self._bootstrap)) > len(self.known_addresses())
+        found = [
+            one for one, address in self.voters.items() if {address, self.configured.get(one)} & addresses
+        ]
+        return 2 * len(found) > len(self.voters)
+
+    def note_response(self, *, is_leader: bool) -> None:
+        """Note that `address` has responded as a controller of this cluster."""
+        self._responds[self.address] = True
+        if is_leader and self._searching_since_ms is not None:
+            self._searching_since_ms = None
+            self._visited.clear()
+            known = self.known_addresses()
+            self._responds = {one: responds for one, responds in self._responds.items() if one in known}
+
+    def note_silence(self) -> None:
+        self._responds[self.address] = False
+
+    def _is_likely(self, address: Address) -> bool:
+        return self._responds.get(address, address in self._bootstrap)
+
+    def rotate(self, leader: Address | None = None) -> None:
+        """Try the next controller, given the address that the last one has named as the leader's.
+
+        An unreachable address costs seconds of the broker's session. So those that have responded come
+        first, then the configured ones that were never tried, and any other only after a round of those.
+        """
+        now_ms, known = self.clock.monotonic_ms(), self.known_addresses()
+        if self._searching_since_ms is None:
+            self._searching_since_ms = now_ms
+        if leader is not None and self._named != (self.epoch, leader):
+            self._named = self.epoch, leader
+            self._visited.clear()  # any of them may have won meanwhile
+        self._visited.add(self.address)
+        likely = sorted(
+            filter(self._is_likely, known), key=lambda one: (one != leader, one not in self._responds)
+        )
+        if unvisited := [one for one in likely if one not in self._visited]:
+            self.switch_to(unvisited[0])
+            return
+        self._visited.clear()
+        others = [one for one in known if one not in likely]
+        if leader is not None and leader not in self._responds:
+            self.switch_to(leader)
+        elif others and (not likely or now_ms - self._searching_since_ms >= _PATIENCE_MS):
+            self._rotations += 1
+            self.switch_to(
+                leader
+                if leader in others and self._rotations % 2
+                else others[self._rotations // 2 % len(others)]
+            )
+        else:
+            self.switch_to(likely[0])
 
     def send(
         self, purpose: str, request: Message, on_response: OnResponse, timeout_ms: int | None = None

@@ -6,11 +6,14 @@ No call waits for the quorum. Topic creation and producer id allocation report a
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.client.errors import error_name
 from barnabas.cluster.directory_assignments import DirectoryAssignments
+from barnabas.cluster.envelope import body_of, envelope_of
 from barnabas.cluster.membership import Membership
 from barnabas.cluster.metadata_observer import MetadataObserver
 from barnabas.cluster.quorum import Quorum
@@ -23,12 +26,17 @@ from barnabas.controller.config_changes import (
     plan_resources,
 )
 from barnabas.controller.controller import Subscriber
-from barnabas.controller.topic_changes import TopicCreation, TopicCreationResult
+from barnabas.controller.topic_changes import Requester, TopicCreation, TopicCreationResult
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta
 from barnabas.metadata.topic_names import validate_topic_name
+from barnabas.protocol import frames
 from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
 
 _log = logging.getLogger(__name__)
+
+_CREATE_TOPICS_VERSION = 7
+"""Every KRaft controller has it."""
 
 
 class RemoteController:
@@ -96,7 +104,7 @@ class RemoteController:
 
         Valid ones get UNKNOWN_TOPIC_OR_PARTITION, so that clients retry.
         """
-        results, topics = [], []
+        results, topics = [], defaultdict(list)
         for creation in creations:
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             try:
@@ -106,23 +114,35 @@ class RemoteController:
             else:
                 if creation.name not in self._creating:
                     self._creating.add(creation.name)
-                    topics.append(self._creatable(creation))
+                    topics[creation.requester].append(self._creatable(creation))
             results.append(TopicCreationResult(name=creation.name, error=code))
-
-        def received(response: Any) -> None:
-            self._creating.difference_update(topic.name for topic in topics)
-            for topic in response.topics if response else ():
-                refusal = f"{topic.name} cannot be created: {topic.error_message}"
-                if (
-                    topic.error_code not in (0, ErrorCode.TOPIC_ALREADY_EXISTS)
-                    and refusal != self._last_refusal
-                ):
-                    self._last_refusal = refusal
-                    _log.warning("%s", refusal)
-
-        if topics:
-            self.quorum.send("requests", m.CreateTopicsRequest(topics=topics), received)
+        for requester, wanted in topics.items():
+            self._request_topics(m.CreateTopicsRequest(topics=wanted), requester)
         return results
+
+    def _request_topics(self, request: m.CreateTopicsRequest, requester: Requester | None) -> None:
+        def received(response: Any) -> None:
+            self._creating.difference_update(topic.name for topic in request.topics)
+            if requester is not None and response is not None:
+                if response.error_code:
+                    self._warn(f"the controller refuses to create topics: {error_name(response.error_code)}")
+                    return
+                response = m.CreateTopicsResponse.decode(body_of(response, key, version), version)
+            for topic in response.topics if response else ():
+                if topic.error_code not in (0, ErrorCode.TOPIC_ALREADY_EXISTS):
+                    self._warn(f"{topic.name} cannot be created: {topic.error_message}")
+
+        key, version = ApiKey.CREATE_TOPICS, _CREATE_TOPICS_VERSION
+        if requester is None:
+            self.quorum.send("requests", request, received)
+        else:
+            header = frames.encode_request_header(key, version, 0, requester.client_id)
+            self.quorum.send("requests", envelope_of(requester, header + request.encode(version)), received)
+
+    def _warn(self, refusal: str) -> None:
+        if refusal != self._last_refusal:
+            self._last_refusal = refusal
+            _log.warning("%s", refusal)
 
     def _creatable(self, creation: TopicCreation) -> m.CreateTopicsRequestCreatableTopic:
         def chosen(given: int, key: str) -> int:

@@ -69,6 +69,7 @@ class Following:
         confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
+        reported_start: the log start offset that the leader's session has.
         leader_start: the leader's log start offset in its last response.
     """
 
@@ -87,6 +88,7 @@ class Following:
     failing_since_ms: int | None = None
     confirmed_gap: int = -1
     leader_start: int = -1
+    reported_start: int = -1
 
 
 class _DoubtfulGapError(Exception):
@@ -212,7 +214,7 @@ class ReplicaFetcher:
                 log.watch.add(self)  # a fetch would acknowledge unsynced records
                 self._sync_wait = self._call_later(_SYNC_CHECK_MS, self.changed)
                 return
-            one.requested = log.log_end_offset
+            one.requested, one.reported_start = log.log_end_offset, log.log_start_offset
             named[key[0]].append(
                 m.FetchRequestFetchPartition(
                     partition=key[1],
@@ -353,10 +355,10 @@ class ReplicaFetcher:
                 )
             self._count_bytes(partition, size_bytes)
             self._changed[one.key] = None
-        elif data.log_start_offset > log.log_start_offset:
-            self._changed[one.key] = None
         if partition.follow_watermarks(data.high_watermark, data.log_start_offset):
             self._replicas.bounds_moved(partition)
+        if log.log_start_offset != one.reported_start:  # a purge waits for it
+            self._changed[one.key] = None
         one.lag = max(0, data.high_watermark - log.log_end_offset)
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
         one.has_fetched = True

@@ -492,7 +492,11 @@ NAMES: dict[str, dict[str, str]] = {
     "offline.doctor.directory": {
         "": "look_at_root=examine_root questions=partitions_to_examine twins=find_duplicate_partitions"
     },
-    "offline.doctor.examination": {"": "Tell=OnProgress", ".storage.topic_partition": "TopicPartition"},
+    "offline.doctor.examination": {
+        "": "Tell=OnProgress",
+        ".storage.topic_partition": "TopicPartition",
+        ".storage.loading.directory_check": "check_formats",
+    },
     "offline.doctor.restore": {
         ".compat.repair": "batches_from",
         ".offline.doctor.examination": "examine_locked",

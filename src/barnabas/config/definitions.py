@@ -8,6 +8,7 @@ their effective value, so the two cannot disagree.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
@@ -124,9 +125,11 @@ class BrokerConfigs:
         definition = BROKER.definition(name)
         for synonym, factor in BROKER_SYNONYMS.get(name, ((name, 1),)):
             for source, values in self.layers():
+                if synonym in values and source is ConfigSource.STATIC_BROKER_CONFIG:
+                    return _scaled(BROKER.parse(synonym, values[synonym]), factor), source
                 if synonym in values:
-                    parsed = BROKER.parse(synonym, values[synonym])
-                    return _scaled(parsed, factor), source
+                    with suppress(ConfigError):  # `Settings.with_dynamic` warns of it
+                        return _scaled(BROKER.definition(synonym).nearest(values[synonym]), factor), source
         for synonym, factor in BROKER_SYNONYMS.get(name, ()):
             default = BROKER.definition(synonym).default
             if default is not None:
@@ -185,17 +188,30 @@ def _scaled(value: ConfigValue, factor: int) -> ConfigValue:
     return value if value < 0 else value * factor
 
 
+_KEEPS_RECORDS: Final[Mapping[str, ConfigValue]] = {
+    "cleanup.policy": (),
+    "retention.bytes": -1,
+    "retention.ms": -1,
+}
+
+
 def topic_value(
     name: str, overrides: Mapping[str, str], brokers: BrokerConfigs
 ) -> tuple[ConfigValue, ConfigSource]:
     """Return the effective value of a topic config and its source.
 
+    An invalid override is a fact that an older controller has stored. A number counts as the nearest valid
+    one. Any other is ignored, unless the default could then delete records.
+
     Raises:
-        UnknownConfigError, ConfigError: no such config; a stored value is malformed.
+        UnknownConfigError: no such config.
     """
     definition = TOPIC.definition(name)
     if name in overrides:
-        return definition.parse(overrides[name]), ConfigSource.TOPIC_CONFIG
+        with suppress(ConfigError):
+            return definition.nearest(overrides[name]), ConfigSource.TOPIC_CONFIG
+        if name in _KEEPS_RECORDS:
+            return _KEEPS_RECORDS[name], ConfigSource.TOPIC_CONFIG
     synonyms = TOPIC_SYNONYMS.get(name)
     if synonyms is None:
         return definition.default, ConfigSource.DEFAULT_CONFIG

@@ -124,6 +124,19 @@ class ConfigDefinition:
         validate(self.name, value, self.validator)
         return value
 
+    def nearest(self, text: str) -> ConfigValue:
+        """Parse a value that another release may have stored, and move a number into its range.
+
+        Raises:
+            ConfigError: it is invalid in another way.
+        """
+        if ".." not in self.validator:
+            return self.parse(text)
+        value: Any = parse_type(self.name, text, self.type)
+        low, high = (type(value)(limit) if limit else value for limit in self.validator.split(".."))
+        nearest: ConfigValue = low if value < low else min(value, high)
+        return nearest
+
 
 class ConfigTable:
     """The config definitions of one resource type, by name. Each is built from its row on first use."""

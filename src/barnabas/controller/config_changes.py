@@ -41,6 +41,7 @@ MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 INTERVAL_MS_MIN: Final = 100
 INTERVAL_MS_MAX: Final = 3_600_000
 
+_OF_TIERING: Final = "remote.", "local.retention.", "retention.", "cleanup.policy"
 _MATCH_KEYS: Final = frozenset(
     {
         "client_instance_id",
@@ -349,20 +350,31 @@ def _check_elr(
 def validate_topic_configs(
     values: Mapping[str, str], brokers: BrokerConfigs, before: Mapping[str, str] | None = None
 ) -> None:
-    """Validate a topic's config overrides, individually and in combination.
+    """Validate what changes in a topic's config overrides, individually and in combination.
+
+    An older controller may have stored names and values that are invalid now, which must block nothing.
+
+    Args:
+        before: None for a new topic.
 
     Raises:
         ApiError: INVALID_CONFIG.
     """
-    for name in values:
-        if name not in TOPIC:
+    stored = before or {}
+    changed = [name for name in {**values, **stored} if values.get(name) != stored.get(name)]
+    for name in changed:
+        if name in values and name not in TOPIC:
             raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {name}")
+    shortest = longest = tiering_problem = None
     try:
-        for name, text in values.items():
-            TOPIC.parse(name, text)
-        shortest = topic_value("min.compaction.lag.ms", values, brokers)[0]
-        longest = topic_value("max.compaction.lag.ms", values, brokers)[0]
-        tiering_problem = topic_problem(values, before or {}, brokers)
+        for name in changed:
+            if name in values:
+                TOPIC.parse(name, values[name])
+        if before is None or any(name.endswith(".compaction.lag.ms") for name in changed):
+            shortest = topic_value("min.compaction.lag.ms", values, brokers)[0]
+            longest = topic_value("max.compaction.lag.ms", values, brokers)[0]
+        if before is None or any(name.startswith(_OF_TIERING) for name in changed):
+            tiering_problem = topic_problem(values, stored, brokers)
     except ConfigError as error:
         raise ApiError(ErrorCode.INVALID_CONFIG, str(error)) from error
     if isinstance(shortest, int) and isinstance(longest, int) and shortest > longest:

@@ -35,6 +35,16 @@ METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Requester:
+    """The client on whose behalf a broker sends a request to the controller."""
+
+    principal: str
+    host: str
+    client_id: str | None = None
+    is_token_authenticated: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TopicCreation:
     """A topic to create.
 
@@ -42,6 +52,7 @@ class TopicCreation:
         num_partitions, replication_factor: -1 takes the broker's default.
         assignments: partition -> brokers; empty leaves the placement to the controller.
         configs: a null value is refused.
+        requester: a remote controller authorizes this client instead of the broker.
     """
 
     name: str
@@ -49,6 +60,7 @@ class TopicCreation:
     replication_factor: int = -1
     assignments: Mapping[int, Sequence[int]] = field(default_factory=dict)
     configs: Mapping[str, str | None] = field(default_factory=dict)
+    requester: Requester | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from copy import copy
 from dataclasses import replace
 from functools import partial
-from ipaddress import ip_address
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.client.errors import error_name
+from barnabas.cluster.envelope import body_of, envelope_of
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.routes import ROUTES, Route
@@ -135,14 +135,8 @@ def forward(
     key = request.api_key
     assert key is not None
     header = frames.encode_request_header(key, version, context.correlation_id, context.client_id)
-    kind, _, name = context.principal.partition(":")
-    principal = messages.DefaultPrincipalData(
-        type=kind, name=name, token_authenticated=context.connection.is_token_authenticated
-    )
-    envelope = messages.EnvelopeRequest(
-        request_data=header + (yield from in_thread(partial(request.encode, version))),
-        request_principal=bytes(2) + principal.encode(0),
-        client_host_address=ip_address(context.connection.peer_host).packed,
+    envelope = envelope_of(
+        context.requester, header + (yield from in_thread(partial(request.encode, version)))
     )
     response = yield from wait_for(partial(controller.quorum.send, "forwarding", envelope))
     if response is None:
@@ -150,7 +144,6 @@ def forward(
     if response.error_code:
         why = f"The controller refused the forwarded request: {error_name(response.error_code)}."
         raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, why)
-    frame = memoryview(response.response_data)
-    body = bytes(frame[frames.decode_response_header(frame, key, version)[1] :])
+    body = body_of(response, key, version)
     yield from wait_for(lambda resume: controller.observer.when_current(partial(resume, None)))
     return body

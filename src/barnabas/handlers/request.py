@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
+from barnabas.controller.topic_changes import Requester
 from barnabas.handlers import request_times
 from barnabas.handlers.abortable import Abortable, EvictedError
 from barnabas.handlers.brokers import broker_endpoint
@@ -109,6 +110,16 @@ class RequestContext:
     def principal(self) -> str:
         """Who sent the request, such as `User:alice`."""
         return self.connection.principal
+
+    @property
+    def requester(self) -> Requester:
+        connection = self.connection
+        return Requester(
+            principal=connection.principal,
+            host=connection.peer_host,
+            client_id=self.client_id,
+            is_token_authenticated=connection.is_token_authenticated,
+        )
 
     def allows(
         self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME, *, quiet: bool = False

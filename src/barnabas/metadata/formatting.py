@@ -38,6 +38,8 @@ from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
 META_PROPERTIES: Final = "meta.properties"
 BOOTSTRAP_CHECKPOINT: Final = "bootstrap.checkpoint"
+_ID_KEYS: Final = "broker.id", "node.id"
+"""By the version of meta.properties."""
 _FILE_BYTES_MAX: Final = 64 * 1024
 PLACEHOLDERS: Final = frozenset(
     {".gitkeep", ".keep", ".gitignore", ".DS_Store", "Thumbs.db", "desktop.ini", *VOLUME_DIRECTORIES}
@@ -64,11 +66,12 @@ class LogDirs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MetaProperties:
-    """A meta.properties file of version 1."""
+    """A meta.properties file. Apache Kafka leaves it at version 0 after a migration from ZooKeeper."""
 
     cluster_id: str
     node_id: int
     directory_id: bytes | None
+    version: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,11 +81,13 @@ class LogDirsPlan:
     Attributes:
         log_dirs: their state after `prepare_log_dirs`.
         unnamed: paths whose meta.properties has no directory.id, as before Kafka 3.7.
+        of_zookeeper: paths whose meta.properties is of version 0.
     """
 
     log_dirs: LogDirs
     node_id: int
     unnamed: tuple[str, ...] = ()
+    of_zookeeper: tuple[str, ...] = ()
 
     @property
     def is_new(self) -> bool:
@@ -148,6 +153,12 @@ def inspect_log_dirs(
             raise MetadataError(reason)
     found = {path: read_meta_properties(disk, path) for path in paths}
     known = {path: properties for path, properties in found.items() if properties is not None}
+    of_zookeeper = tuple(path for path, properties in known.items() if not properties.version)
+    if of_zookeeper and holds_metadata:
+        raise MetadataError(
+            f"{zookeeper_text(of_zookeeper[0])}: migrate the cluster to KRaft with Apache Kafka 3.9 first. "
+            "A broker that was migrated needs process.roles=broker"
+        )
     existing = _check_owner(known, node_id, cluster_id)
     stored = {path: properties.directory_id for path, properties in known.items()}
     named = [directory_id for directory_id in stored.values() if directory_id is not None]
@@ -188,7 +199,12 @@ def inspect_log_dirs(
         ),
         node_id=node_id,
         unnamed=tuple(path for path, directory_id in stored.items() if directory_id is None),
+        of_zookeeper=of_zookeeper,
     )
+
+
+def zookeeper_text(path: str) -> str:
+    return f"{path}/{META_PROPERTIES} is of version 0, of a broker that was run with ZooKeeper"
 
 
 def _has_metadata(disk: Disk, metadata_dir: str) -> bool:
@@ -237,7 +253,10 @@ def prepare_log_dirs(
     dirs = plan.log_dirs
     for path in (*dirs.formatted, *plan.unnamed):
         properties = MetaProperties(
-            cluster_id=dirs.cluster_id, node_id=plan.node_id, directory_id=dirs.directory_ids[path]
+            cluster_id=dirs.cluster_id,
+            node_id=plan.node_id,
+            directory_id=dirs.directory_ids[path],
+            version=0 if path in plan.of_zookeeper else 1,
         )
         if path in plan.unnamed:
             write_meta_properties(disk, path, properties)
@@ -260,7 +279,7 @@ def read_meta_properties(disk: Disk, path: str) -> MetaProperties | None:
     """Parse a directory's meta.properties; return None if it does not exist.
 
     Raises:
-        MetadataError: it is corrupt, or not version 1 (ZooKeeper brokers wrote version 0).
+        MetadataError: it is corrupt, or of an unknown version.
     """
     name = f"{path}/{META_PROPERTIES}"
     if not disk.exists(name):
@@ -273,33 +292,35 @@ def read_meta_properties(disk: Disk, path: str) -> MetaProperties | None:
     try:
         values = parse_properties(content.decode("utf-8"))
         version = values["version"]
-        if version == "0":
-            raise MetadataError(
-                f"{name} is of version 0, of a broker that was run with ZooKeeper; this broker reads version "
-                "1: migrate the cluster to KRaft with Apache Kafka 3.9 first"
-            )
-        if version != "1":
+        if version not in ("0", "1"):
             raise MetadataError(
                 f"{name} is of version {version}; this broker reads version 1: use a broker of the release "
                 f"that wrote it. {if_damaged(path)}"
             )
+        if version == "0" and not values.keys() >= {"cluster.id", "broker.id"}:
+            raise MetadataError(
+                f"{zookeeper_text(path)}, but lacks cluster.id or broker.id: migrate the cluster to KRaft "
+                f"with Apache Kafka 3.9 first. {if_damaged(path)}"
+            )
         cluster_id = values["cluster.id"]
-        node_id = int(values["node.id"])
+        node_id = int(values[_ID_KEYS[int(version)]])
         directory = values.get("directory.id")
         directory_id = None if directory is None else uuid_from_text(directory)
     except KeyError as error:
         raise MetadataError(f"{name} lacks {error.args[0]}. {if_damaged(path)}") from error
     except ValueError as error:
         raise MetadataError(f"{name} is corrupt: {error}. {if_damaged(path)}") from error
-    return MetaProperties(cluster_id=cluster_id, node_id=node_id, directory_id=directory_id)
+    return MetaProperties(
+        cluster_id=cluster_id, node_id=node_id, directory_id=directory_id, version=int(version)
+    )
 
 
 def write_meta_properties(disk: Disk, path: str, properties: MetaProperties) -> None:
     """Write meta.properties durably."""
     lines = [
-        "version=1",
+        f"version={properties.version}",
         f"cluster.id={properties.cluster_id}",
-        f"node.id={properties.node_id}",
+        f"{_ID_KEYS[properties.version]}={properties.node_id}",
     ]
     if properties.directory_id is not None:
         lines.append(f"directory.id={uuid_text(properties.directory_id)}")

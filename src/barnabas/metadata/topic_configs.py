@@ -7,23 +7,24 @@ it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import logging
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
 from typing import Any, Final
 
-from barnabas.config.definitions import BrokerConfigs, topic_value
+from barnabas.config.definitions import TOPIC, BrokerConfigs, ConfigError, topic_value
+from barnabas.config.value_types import value_text
+from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataImage
 from barnabas.storage.log_config import LogConfig, TimestampType
+
+_log = logging.getLogger(__name__)
 
 LOG_CONFIGS_MAX: Final = 1024
 """The cache's size limit. An entry takes a few hundred bytes and is cheap to rebuild."""
 
 
 def topic_log_config(overrides: Mapping[str, str], brokers: BrokerConfigs) -> LogConfig:
-    """Return the LogConfig of a topic: its overrides, else the broker's, else the defaults.
-
-    Raises:
-        ConfigError: a value is malformed. Stored values are validated, so this should not happen.
-    """
+    """Return the LogConfig of a topic: its overrides, else the broker's, else the defaults."""
     values: dict[str, Any] = {}
     for item in fields(LogConfig):
         value: Any = topic_value(item.name.replace("_", "."), overrides, brokers)[0]
@@ -33,9 +34,27 @@ def topic_log_config(overrides: Mapping[str, str], brokers: BrokerConfigs) -> Lo
             value = TimestampType(value)
         values[item.name] = value
     # An internal config for Apache Kafka's tests, which may be below the minimum segment size.
-    if "internal.segment.bytes" in overrides:
-        values["segment_bytes"], _ = topic_value("internal.segment.bytes", overrides, brokers)
+    if (internal := topic_value("internal.segment.bytes", overrides, brokers)[0]) is not None:
+        values["segment_bytes"] = internal
     return LogConfig(**values)
+
+
+def warn_of_invalid(
+    image: MetadataImage, resources: Iterable[ConfigResource], brokers: BrokerConfigs
+) -> None:
+    """Log the stored values of these topics that an older controller allowed, and that are invalid now."""
+    for kind, topic in resources:
+        overrides = image.config(kind, topic) if kind is ConfigResourceType.TOPIC else {}
+        for name in (name for name in overrides if name in TOPIC):
+            try:
+                TOPIC.parse(name, overrides[name])
+            except ConfigError as error:
+                used = value_text(topic_value(name, overrides, brokers)[0], TOPIC.definition(name).type)
+                _log.warning(
+                    "topic %s: %s; using %r instead. Change or delete that config, because Apache Kafka 4 "
+                    "does not start with it",
+                    topic, error, used,
+                )  # fmt: skip
 
 
 class LogConfigs:
@@ -49,7 +68,7 @@ class LogConfigs:
         self._cached_for: tuple[dict[str, str], dict[str, str]] = ({}, {})
 
     def of(self, overrides: Mapping[str, str]) -> LogConfig:
-        """Return the LogConfig of a topic with these overrides; raises as topic_log_config()."""
+        """Return the LogConfig of a topic with these overrides."""
         brokers = self._brokers()
         if self._cached_for != (brokers.broker, brokers.cluster):
             # Copy them, because the image modifies its dicts in place.

@@ -41,7 +41,7 @@ from barnabas.metadata.formatting import LogDirs, read_bootstrap_checkpoint
 from barnabas.metadata.image import ConfigResourceType, Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.metadata_log import MetadataLog
 from barnabas.metadata.records import MetadataError
-from barnabas.metadata.topic_configs import LogConfigs
+from barnabas.metadata.topic_configs import LogConfigs, warn_of_invalid
 from barnabas.net.listener import Listener, ListenError
 from barnabas.net.local_listener import SOCKET_FILE, LocalListener
 from barnabas.net.reactor import Reactor
@@ -341,6 +341,8 @@ class Broker:
             deleted_topic_ids = self._cluster.controller.deleted_topic_ids
         formatted = plan.log_dirs
         self._log_configs = LogConfigs(self._controller.broker_configs)
+        image = self._controller.image
+        warn_of_invalid(image, image.configs, self._controller.broker_configs())
         self._logs.start(progress)
         self._expiry_hold.check()
         # Only now, so that a clean shutdown marker never belongs to an older run than the lock file.
@@ -463,6 +465,7 @@ class Broker:
             TopicPartition(log.topic, log.partition)
         )
         if self._cluster and self._cluster.replication:
+            self._cluster.controller.membership.on_directories_known = self._moves.report_all_directories
             self._cluster.replication.repair_damaged(self._logs, self._moves.report_directories, self._repair)
         if self._logs.registry.repairable():
             self._repair.start()
@@ -673,6 +676,7 @@ class Broker:
         self._dynamic.changed(delta, self._reactor.call_soon)
         self._space.metadata_changed(delta)
         if delta.configs_changed:
+            warn_of_invalid(image, delta.configs_changed, self._controller.broker_configs())
             self._expiry_hold.survey()
         if self._tiering is not None:
             self._tiering.metadata_changed(delta)

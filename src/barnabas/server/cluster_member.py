@@ -94,7 +94,7 @@ class ClusterMember:
             node_id=settings.node_id,
             timeout_ms=settings.integer("controller.socket.timeout.ms"),
         )
-        quorum.voters = static_voters(settings)
+        quorum.voters, quorum.configured = static_voters(settings), static_voters(settings)
         self.controller = RemoteController(quorum, settings, self._fail)
         self.isr_source = ClusterIsrSource(self.controller.observer)
         self.routes = forwarded_routes(self.controller)

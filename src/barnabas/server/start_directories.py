@@ -20,9 +20,11 @@ from barnabas.metadata.formatting import (
     if_damaged,
     inspect_log_dirs,
     prepare_log_dirs,
+    zookeeper_text,
 )
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.records import MetadataError
+from barnabas.metadata.snapshot_records import DIRECTORIES_SINCE
 from barnabas.metadata.takeover import check_not_tiered
 from barnabas.server import component_configs as configs
 from barnabas.server.directory_failures import refuse_missing_directory, usable_directories
@@ -100,7 +102,13 @@ class StartDirectories:
         known = image.brokers.get(self._settings.node_id)
         self._logs.find_foreign_roots(known.broker_epoch if known else -1)
         if self._settings.is_clustered:
-            directory_check.check_formats(self._disk, roots)
+            directory_check.check_formats(self._disk, self._logs.foreign_roots)
+            self._check_migrated(plan, image)
+            if len(self._logs.directories) > 1 and image.metadata_version < DIRECTORIES_SINCE:
+                raise MetadataError(
+                    "several log directories need metadata.version 3.7-IV2 or later, or the controller could "
+                    "not move the leaders of a failed one; raise it with kafka-features upgrade, or use one"
+                )
             return  # `cluster/admission.py` decides about missing data
         if not directory_check.used_here_last(self._logs.locks, known.broker_epoch if known else -1):
             directory_check.check_formats(self._disk, roots)
@@ -112,6 +120,19 @@ class StartDirectories:
                 )  # fmt: skip
         refuse_missing_directory(plan, image, self._logs.directories)
         self._check_ids(plan, image, roots)
+
+    def _check_migrated(self, plan: LogDirsPlan, image: MetadataImage) -> None:
+        """Raise MetadataError for a ZooKeeper broker's directory, unless that broker was migrated."""
+        known = image.brokers.get(self._settings.node_id)
+        for root in plan.of_zookeeper:
+            has_known_topic = any(
+                key.topic in image.topics for key in directory_check.partitions_in(self._disk, root)
+            )
+            if known.is_migrating_zk_broker if known else not has_known_topic:
+                raise MetadataError(
+                    f"{zookeeper_text(root)}, and the controllers do not know it as a KRaft broker: "
+                    "migrate it to KRaft with Apache Kafka 3.9 first"
+                )
 
     def _check_ids(self, plan: LogDirsPlan, image: MetadataImage, roots: list[str]) -> None:
         """Raise MetadataError for a corrupt id in meta.properties, before startup overwrites its copy."""

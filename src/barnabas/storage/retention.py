@@ -221,9 +221,8 @@ class Retention:
         return bool(self._left) and not self._is_running
 
     def begin(self) -> None:
-        """Queue all logs for a retention check, unless one is running."""
-        if not self._left and not self._is_running:
-            self._left = OrderedDict.fromkeys(self._logs)
+        """Queue all logs for a retention check. Those that are queued already keep their place."""
+        self._left.update(dict.fromkeys(self._logs))
 
     def check_soon(self, key: TopicPartition) -> None:
         """Queue one log for retention without waiting for the next periodic check."""

@@ -208,7 +208,7 @@ def _create_missing(
             from barnabas.handlers.mutation_quota import affordable  # noqa: PLC0415
 
             batch = affordable(context, batch)
-        creations = [TopicCreation(name=name) for name in batch]
+        creations = [TopicCreation(name=name, requester=context.requester) for name in batch]
         if services.create_later is not None:
             services.create_later(creations)
             continue

@@ -74,6 +74,7 @@ MODULES: Final = (
     "barnabas.handlers.request",
     "barnabas.handlers.request_log",
     "barnabas.metadata.metadata_log",
+    "barnabas.metadata.topic_configs",
     "barnabas.net.acceptor",
     "barnabas.net.connection",
     "barnabas.net.handshakes",

@@ -114,6 +114,7 @@ def _create_here(
                 num_partitions=topic.partitions,
                 replication_factor=topic.replication_factor or -1,
                 configs=dict(topic.configs),
+                requester=context.requester,
             )
             for topic in topics[start : start + _CREATIONS_PER_COMMIT]
         ]

@@ -9,6 +9,7 @@ from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.loading.segment_check import is_flipped_at
+from barnabas.storage.old_formats import OLD_FORMAT, OLD_FORMAT_REMEDY
 from barnabas.storage.repair.replacement import base_offset_of
 from barnabas.storage.repair.survey import NO_END, Damage, Survey, next_sound_batch
 from barnabas.storage.segment import RELATIVE_OFFSET_MAX
@@ -104,6 +105,8 @@ class SegmentScan:
                 found = replace(
                     found, severity=Severity.NOTE, cause="an unfinished write left zeros in the batch"
                 )
+            if one.kind == OLD_FORMAT:
+                self.next_offset = max(self.next_offset, one.offsets.stop)
             self.findings.append(found)
         return bool(damage)
 
@@ -157,6 +160,9 @@ def finding_of(damage: Damage, path: str, synced_to: int, *, live: bool = False)
     )  # fmt: skip
     if damage.patches:
         return found
+    if damage.kind == OLD_FORMAT:
+        cause = f"up to offset {damage.offsets.stop - 1}, {damage.cause}; {OLD_FORMAT_REMEDY}"
+        return replace(found, severity=Severity.START, fix=Fix.NONE, cause=cause, gap=Loss.of(damage.offsets))
     is_torn, cause = first >= synced_to, damage.cause
     if is_torn and live:
         cause += "; they are past the last recorded sync, and may be an unfinished write"

@@ -20,6 +20,7 @@ from barnabas.metadata.formatting import (
     read_meta_properties,
 )
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
+from barnabas.metadata.log_replay import MetadataReplay
 from barnabas.metadata.metadata_log import DIRECTORY_NAME, MetadataLog, MetadataLogConfig
 from barnabas.metadata.records import MetadataError, VersionedRecord
 from barnabas.offline.doctor.findings import Finding, Fix, at_startup
@@ -160,10 +161,24 @@ def _load_image(disk: Disk, cluster: Cluster) -> None:
         loaded = log.load(image, bootstrap)
         log.open()
     except (MetadataError, ApiError, UnsupportedLogError, OSError) as error:
-        cluster.findings.append(at_startup("metadata", path, f"cannot be replayed: {error}"))
+        if _is_observers_copy(disk, path, properties.node_id):
+            cluster.metadata_root = None
+        else:
+            cluster.findings.append(at_startup("metadata", path, f"cannot be replayed: {error}"))
         return
     cluster.image = image
     cluster.deleted_topic_ids = loaded.topic_ids_deleted
+
+
+def _is_observers_copy(disk: Disk, path: str, node_id: int) -> bool:
+    """Whether this is the copy that an Apache Kafka broker keeps of its controllers' log. We never use it."""
+    image = MetadataImage()
+    replay = MetadataReplay(disk, path, image)
+    with suppress(MetadataError, OSError):  # its readable part may show that
+        replay.run()
+    stored = replay.quorum.voters
+    voters = {one.voter_id for one in stored.voters} if stored else replay.elected_voters
+    return bool(voters) and node_id not in voters and node_id in image.brokers
 
 
 def _compare_registration(disk: Disk, cluster: Cluster) -> None:

@@ -10,6 +10,7 @@ from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.cluster.last_run import LastRun, read_last_run
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT
 from barnabas.metadata.log_replay import known_end
+from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.offline.doctor.backup_mark import listed_files, listed_segments
 from barnabas.offline.doctor.cluster import Cluster, cluster_in_lock_file
@@ -151,7 +152,7 @@ def partitions_to_examine(
     listed = listed_segments(listed_files(disk, report.path, cluster.metadata_root or report.path))
     for name in disk.list_dir(report.path):
         path = f"{report.path}/{name}"
-        if not disk.is_dir(path):
+        if not disk.is_dir(path) or (name == DIRECTORY_NAME and cluster.metadata_root is None):
             continue
         leaving = _SUFFIXED_DIRECTORY.fullmatch(name)
         key = parse_name(name)

@@ -27,7 +27,6 @@ from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Seve
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.storage.backup_marks import incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError, read_lines
-from barnabas.storage.loading.directory_check import check_formats
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
@@ -157,7 +156,6 @@ def examine_locked(
     for path in roots:
         _refuse_special_files(path)
     found.roots = [replace(examine_root(disk, root.path), lock=root.lock) for root in found.roots]
-    check_formats(disk, roots)  # or valid old messages would be reported as corrupt batches
     found.cluster, found.partitions = read_cluster(disk, roots), []
     targets: list[PartitionToExamine] = []
     for root in found.roots:

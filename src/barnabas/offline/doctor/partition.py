@@ -57,6 +57,7 @@ from barnabas.storage.loading.verdict import (
     judge,
     lost_start,
 )
+from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -309,6 +310,7 @@ class _Examination:
         self._markers = LostMarkers(disk, target.path, names, self._producers, is_clean=self._evidence.clean)
         self._hidden_by_cut = self._hole_end = 0
         self._ends: list[SegmentEnd] = []
+        self._has_old_format = False  # derived files cannot be compared with such records
         self._ends_corrupt = False  # the last segment read does, which a finding covers
 
     def run(self) -> None:
@@ -369,7 +371,7 @@ class _Examination:
         report.size_bytes += size
         end = SegmentEnd(path, size, scan.next_offset, limit, contiguous)
         self._add_end(with_indexed_to(self._disk, end, base), report.findings[known_findings:])
-        if limit is None and target.live:
+        if (limit is None and target.live) or self._has_old_format:
             return  # the active segment's indexes are written when it rolls
         indexes.finish(is_closed=(is_closed := is_finished or limit is not None))
         is_scanned = self._rebuilt_from is not None and (limit is None or limit > self._rebuilt_from)
@@ -456,6 +458,13 @@ class _Examination:
 
     def _collect_findings(self, scan: SegmentScan) -> None:
         for scanned in scan.findings:
+            if scanned.kind == OLD_FORMAT and scanned.gap is not None:
+                self._has_old_format = True
+                if scanned.gap.last_offset < self._evidence.log_start:
+                    cause = "these records of an old message format are deleted, and startup quarantines them"
+                    scanned = replace(scanned, severity=Severity.NOTE, cause=cause)
+                self._add_flaw(replace(scanned, gap=None))
+                continue
             found = without_repair_if_overlapped(self._disk, self._target.path, scanned)
             is_allowed = found.kind == "offset-gap" and self._evidence.may_have_gap(found.file)
             self._add_flaw(
@@ -589,7 +598,7 @@ class _Examination:
             ends=self._epoch_ends,
             unsynced_from=target.unsynced_from,
         )
-        if finding is not None:
+        if finding is not None and not self._has_old_format:
             self._report.add(finding)
         return entries
 

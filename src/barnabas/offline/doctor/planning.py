@@ -17,6 +17,7 @@ from barnabas.offline.doctor.rewriting import SegmentRewrite
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.storage import log_notes
 from barnabas.storage.loading.verdict import State
+from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.replacement import base_offset_of, segments_in
 from barnabas.storage.repair.survey import LOG_END
@@ -94,7 +95,8 @@ def plan_repair(
     verdict, findings, batches = report.verdict, report.findings, batches or {}
     has_wrong_id = any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings)
     needs_operator = (has_wrong_id and report.topic_id) or any(map(is_overlap, findings))
-    if verdict is None or needs_operator or not target.path.endswith(f"/{target.name}"):
+    has_old_records = any(f.kind == OLD_FORMAT and f.severity is Severity.START for f in findings)
+    if verdict is None or needs_operator or has_old_records or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
     if mode == "lossless" and (is_older_copy(disk, target, report) if is_older is None else is_older):

@@ -22,6 +22,7 @@ from barnabas.protocol.record_batch import (
 from barnabas.protocol.records import Record
 from barnabas.storage import quarantine
 from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
+from barnabas.storage.old_formats import old_run_at
 from barnabas.storage.repair.survey import Survey
 from barnabas.storage.verifier import Fault, Verifier
 from barnabas.system.disk import DiskFile
@@ -62,6 +63,11 @@ def read_spans(file: DiskFile, *, resync: bool = False) -> Iterator[BatchSpan | 
         try:
             header = reader.header_at(position)
         except CorruptBatchError as error:
+            if old := old_run_at(file.read_at, position, size):
+                text = f"the records up to offset {old.last_offset} have message format {old.magic}"
+                yield Problem(text=f"{text}, which only Apache Kafka reads", position=position, damage=False)
+                position = old.end
+                continue
             yield Problem(text=error.reason, position=position)
             survey = Survey(Verifier(file.read_at, size), end_offset=None, has_gaps=True)
             position = survey.resync(position) if resync else size
@@ -81,6 +87,7 @@ def dump_batches(file: DiskFile, base_offset: int | None, options: BatchOptions)
     for span in read_spans(file, resync=file.path.endswith(quarantine.SUFFIX)):
         if isinstance(span, Problem):
             yield span
+            next_offset = next_offset if span.damage else None  # skipped records are no gap
             continue
         header, position = span.header, span.position
         verifier = Verifier(

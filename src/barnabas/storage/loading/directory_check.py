@@ -4,8 +4,8 @@ If a partition is in two directories or uses message format 0 or 1, startup must
 clean shutdown marker, so that the previous broker can still use the directory. Formats are checked only if
 another broker used it last. The lock file records that, since neither broker otherwise reads it.
 
-Formats were only ever upgraded, so a partition's first batch has its oldest. An old batch elsewhere keeps
-only its own partition from opening.
+Startup looks only at the entry at each log's start offset, which is usually its oldest. An old message
+elsewhere affects only its own partition, and `doctor` finds all of them.
 """
 
 import logging
@@ -13,9 +13,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 
 from barnabas.base.entropy import Entropy
+from barnabas.storage.checkpoints.checkpoint_file import LOG_START_OFFSET_FILE, CheckpointError, read_offsets
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.directory_loading import METADATA_PARTITION, LogManagerError
 from barnabas.storage.loading.segment_check import refuse_old_format
+from barnabas.storage.old_formats import old_messages_up_to
 from barnabas.storage.partition_directory import parse_name, stray_name
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
@@ -73,20 +75,24 @@ def set_aside(disk: Disk, twins: Iterable[tuple[str, TopicPartition]], entropy: 
 
 
 def check_formats(disk: Disk, roots: Iterable[str]) -> None:
-    """Raise UnsupportedLogError if a partition starts with message format 0 or 1."""
+    """Raise UnsupportedLogError if the first records that a partition would serve have format 0 or 1."""
     for root in roots:
+        starts = {}
+        with suppress(OSError, CheckpointError):
+            starts = read_offsets(disk, f"{root}/{LOG_START_OFFSET_FILE}")
         for key in partitions_in(disk, root):
-            path = f"{root}/{key}"
-            try:
-                names = disk.list_dir(path)
-            except OSError:
-                continue
-            stems = (name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX))
-            first = next(filter(is_offset, stems), None)
-            if first is not None:
-                # An I/O error is reported when the log is opened.
-                with suppress(OSError), closing(disk.open_readonly(f"{path}/{first}{LOG_SUFFIX}")) as file:
-                    refuse_old_format(file, file.size(), 0)
+            with suppress(OSError):  # it is reported when the log is opened
+                _check_format(disk, f"{root}/{key}", starts.get(key, 0))
+
+
+def _check_format(disk: Disk, path: str, log_start: int) -> None:
+    stems = (name.removesuffix(LOG_SUFFIX) for name in disk.list_dir(path) if name.endswith(LOG_SUFFIX))
+    bases = [int(stem) for stem in stems if is_offset(stem)]
+    for base in [base for base in bases if base <= log_start][-1:] or bases[:1]:
+        with closing(disk.open_readonly(f"{path}/{base:020d}{LOG_SUFFIX}")) as file:
+            for old in old_messages_up_to(file.read_at, file.size(), log_start):
+                if old.last_offset >= log_start:
+                    refuse_old_format(file, file.size(), old.position)
 
 
 def partitions_in(disk: Disk, root: str) -> Iterator[TopicPartition]:

@@ -8,7 +8,8 @@ does not open, and none of its records is touched.
 `prepare` lists the segments to scan and `finish` applies the results, so that startup can scan many logs in
 parallel in between (`scans.py`).
 
-A message of format 0 or 1 with a valid checksum is data, not corruption. It makes opening fail too.
+A message of format 0 or 1 with a valid checksum is data, not corruption. It makes opening fail too,
+unless it is below the log start offset.
 """
 
 import errno
@@ -50,6 +51,7 @@ from barnabas.storage.log import HOLE, Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import SegmentNote
+from barnabas.storage.old_formats import remove_deleted
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -215,6 +217,8 @@ class OpeningLog:
                 self._disk.make_dir(self.path)
             listed = self._listed = listed or []
             names = finish_swaps(self._disk, self.path, listed, self._discard)
+            if self.evidence.log_start and (self.evidence.is_foreign or log_notes.SUSPECT_FILE in names):
+                names = self._remove_deleted_old_messages(names)
             present = set(names)
             self._producers.found_snapshots(snapshots.offsets_in(names))
             self._find_segments(names, present)
@@ -313,6 +317,20 @@ class OpeningLog:
 
     def _discard(self, path: str) -> None:
         self._deletions.add(path, self._factory.clock.monotonic_ms())
+
+    def _remove_deleted_old_messages(self, names: list[str]) -> list[str]:
+        """Make the segments before the log start offset readable, and return the listing after that."""
+        start = self.evidence.log_start
+        for stem in filter(is_offset, (name.removesuffix(LOG_SUFFIX) for name in names)):
+            if int(stem) < start and (
+                kept := remove_deleted(self._disk, f"{self.path}/{stem}", int(stem), start)
+            ):
+                log.info(
+                    "%s: deleted records of message format 0 or 1, before offset %d, are moved to %s",
+                    self.name, start, kept,
+                )  # fmt: skip
+                names = [one for one in names if one not in (stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX)]
+        return names
 
     def _renew_note(self) -> None:
         """Repeat what only the last run's note says, because the next startup will not believe that one."""

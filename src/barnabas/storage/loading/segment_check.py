@@ -7,7 +7,6 @@ Of a producer's consecutive batches, the scan keeps the first, the last five and
 Applying every small batch would cost more than verifying it.
 """
 
-import zlib
 from array import array
 from collections import deque
 from collections.abc import Callable
@@ -29,6 +28,7 @@ from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.loading.verdict import Flaw, SegmentEnd
+from barnabas.storage.old_formats import OLD_FORMAT_REMEDY, old_message_at
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import EndTransactionMarker, ProducerStates, parse_marker
@@ -41,10 +41,6 @@ _PIECE_BYTES = 1024 * 1024
 
 _AHEAD_BYTES = 8 * 1024 * 1024
 """Explicit readahead, larger than the kernel's."""
-
-_OLD_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
-_OLD_CRC_FROM = 16
-_OLD_SIZE_MIN, _OLD_SIZE_MAX = 26, 64 * 1024 * 1024
 
 _KIND = TRANSACTIONAL_BIT | CONTROL_BIT
 _KEPT_BATCH = Struct(f">q{HEADER_BYTES}sbi")
@@ -339,17 +335,8 @@ def _reader(file: DiskFile | None, size: int, progress: Callable[[int], None]) -
 
 def refuse_old_format(file: DiskFile, size: int, position: int) -> None:
     """Raise UnsupportedLogError if the bytes that are no valid batch are a valid message of format 0 or 1."""
-    head = file.read_at(position, _OLD_HEAD.size)
-    if len(head) == _OLD_HEAD.size:
-        length, stored, magic = _OLD_HEAD.unpack(head)
-        whole = length + LOG_OVERHEAD_BYTES
-        if (
-            magic in (0, 1)
-            and _OLD_SIZE_MIN <= whole <= min(size - position, _OLD_SIZE_MAX)
-            and zlib.crc32(file.read_at(position + _OLD_CRC_FROM, whole - _OLD_CRC_FROM)) == stored
-        ):
-            raise UnsupportedLogError(
-                f"{file.path} holds message format {magic}; this broker reads format 2 (Kafka 0.11 and "
-                f"later): copy the topic into a new one with Apache Kafka, or let retention delete the old "
-                f"records, at byte {position}, first"
-            )
+    if old := old_message_at(file.read_at, position, size):
+        raise UnsupportedLogError(
+            f"{file.path} holds message format {old.magic}; {OLD_FORMAT_REMEDY}. "
+            "`barnabas doctor` lists all such partitions"
+        )

@@ -22,6 +22,7 @@ from barnabas.storage.loading.evidence import with_own_evidence
 from barnabas.storage.loading.segment_check import UnsupportedLogError, scan_segment
 from barnabas.storage.log import HOLE, WHOLE_LOG, Log
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.repair import write_back
 from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.repair.ranges import (
@@ -138,6 +139,8 @@ class LogRepair:
 
     def _report(self, key: TopicPartition, condition: Condition) -> Steps[None]:
         advice = yield from self.replicas.examine(key, condition)
+        if any(one.kind == OLD_FORMAT for one in condition.left):
+            advice = ""  # no copy of such records can be fetched
         advice = self._logs.advice_to_keep_running() or advice or self._doctor_advice(key, condition)
         places = {} if condition.left else {advice: condition.reason}
         for one in condition.left:

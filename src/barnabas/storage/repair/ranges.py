@@ -18,6 +18,7 @@ from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX
 from barnabas.storage.leader_epochs import EpochEntry
+from barnabas.storage.old_formats import OLD_FORMAT, OLD_FORMAT_REMEDY
 from barnabas.storage.quarantine import quarantine, quarantined_bytes
 from barnabas.storage.repair.proof import may_guess
 from barnabas.storage.repair.replacement import (
@@ -308,6 +309,8 @@ def doctor_advice(
         has_copies: other replicas or the remote tier may have what else the log has lost, unnoticed so far.
         may_be_remote: the remote tier has not shown that it lacks the ranges.
     """
+    if any(damage.kind == OLD_FORMAT for damage in left):
+        return OLD_FORMAT_REMEDY
     if all(damage.patches for damage in left):
         return doctor_command(roots, "lossless", key)
     if may_be_remote:

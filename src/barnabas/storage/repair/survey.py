@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from struct import Struct
 
-from barnabas.protocol.record_batch import CRC_POSITION, HEADER_BYTES, MAGIC, BatchHeader
+from barnabas.protocol.record_batch import CRC_POSITION, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC, BatchHeader
 from barnabas.storage.batch_repair import (
     LENGTH_POSITION,
     MAGIC_POSITION,
@@ -18,6 +18,7 @@ from barnabas.storage.batch_repair import (
     restore_batch,
 )
 from barnabas.storage.batch_scan import BatchHead, parse_head
+from barnabas.storage.old_formats import OLD_FORMAT, OldMessage, old_message_at, old_run_at
 from barnabas.storage.verifier import Fault, Read, Verifier, epoch_at, is_sound, reader_of
 
 WINDOW_BYTES = 1024 * 1024
@@ -160,12 +161,18 @@ class Survey:
         head = self.verifier.head_at(position)
         if head is not None and ((end := position + head.size) == size or is_sound(read, end, size)):
             return end
+        stated = position + LOG_OVERHEAD_BYTES + int.from_bytes(read(position + LENGTH_POSITION, 4))
+        if old_message_at(read, stated, size):
+            return stated
         return next_sound_batch(read, position, size)
 
     def _pass(self, fault: Fault | None, what: str) -> Found | None:
         """Move the verifier past a flaw; return the batch there if it can be restored."""
         verifier = self.verifier
         position = verifier.position
+        if old := old_run_at(verifier.read, position, verifier.size):
+            self._pass_old(old)
+            return None
         header = header_at(bytes(verifier.read(position, HEADER_BYTES)).ljust(HEADER_BYTES, b"\0"))
         end = position + header.size_bytes
         if fault is Fault.EPOCH:
@@ -184,6 +191,18 @@ class Survey:
         why = "a batch whose checksum is wrong" if fault is Fault.CRC else "an invalid or truncated batch"
         self._skip(end, "batch-cut" if is_cut else "batch-crc", f"bytes {position} to {end - 1} hold {why}")
         return None
+
+    def _pass_old(self, old: OldMessage) -> None:
+        """Move past intact messages of an old format. They are no corruption, but cannot be served."""
+        verifier, first = self.verifier, self.verifier.next_offset
+        self._close(first)
+        verifier.position, verifier.next_offset = old.end, max(first, old.last_offset + 1)
+        self.damage.append(
+            Damage(
+                position=old.position, end=old.end, first_offset=first, next_offset=verifier.next_offset,
+                kind=OLD_FORMAT, cause=f"the records have message format {old.magic}", epoch=self._epoch or 0,
+            )
+        )  # fmt: skip
 
     def _right_bit(self, end: int) -> Found | None:
         position = self.verifier.position
