@@ -170,3 +170,65 @@ def test_the_image_is_current_only_at_the_active_controllers_high_watermark(scri
     script.observer.catch_up(results.append)
     script.fetched(**fields)
     assert results == [is_current]
+
+
+class NatScript(Script):
+    """Three static voters at a, b and c, which advertise addresses that this broker cannot reach."""
+
+    def __init__(self, *, configured):
+        connector = mock.Mock(call_later=lambda _, call: call())
+        self.clock, addresses = ManualClock(), {7: ("a", 1), 8: ("b", 1), 9: ("c", 1)}
+        quorum = Quorum(connector, self.clock, list(addresses.values()), node_id=1, timeout_ms=1)
+        if configured:
+            quorum.voters, quorum.configured = dict(addresses), dict(addresses)
+        quorum.channel = mock.Mock()
+        self.send, self.failures = quorum.channel().send, []
+        self.observer = MetadataObserver(
+            quorum, load_settings(), publish=mock.Mock(), fail=self.failures.append
+        )
+        self.observer.start("c")
+        inside = [
+            m.DescribeClusterResponseDescribeClusterBroker(broker_id=one, host=f"inside-{one}", port=1)
+            for one in addresses
+        ]
+        self.respond(m.DescribeClusterResponse(cluster_id="c", brokers=inside))
+
+    def find(self, leader_id, epoch, reachable):
+        """Respond as the controllers would until the leader is asked. Return the hosts that were tried."""
+        tried = [self.send.call_args.args[0][0]]
+        while (node_id := reachable.get(tried[-1])) != leader_id:
+            assert len(tried) < 100, tried
+            self.clock.advance_ms(2500 if node_id is None else 100)
+            hint = {
+                "nodes": [m.FetchResponseNodeEndpoint(node_id=leader_id, host=f"inside-{leader_id}", port=1)],
+                "error_code": ErrorCode.NOT_LEADER_OR_FOLLOWER,
+                "current_leader": m.FetchResponseLeaderIdAndEpoch(leader_id=leader_id, leader_epoch=epoch),
+            }
+            tried.append((self.respond(None) if node_id is None else self.fetched(**hint))[0])
+        self.fetched()
+        return tried
+
+
+@pytest.mark.parametrize("configured", [True, False], ids=["static voters", "bootstrap servers"])
+def test_an_election_is_followed_without_trying_addresses_behind_nat(configured):
+    script, outside = NatScript(configured=configured), {"a": 7, "b": 8, "c": 9}
+    for epoch, leader_id in enumerate([9, 8, 7, 9, 7, 8, 9], 1):
+        dead = script.send.call_args.args[0][0] if epoch > 1 else None
+        tried = script.find(leader_id, epoch, {host: one for host, one in outside.items() if host != dead})
+        assert set(tried) <= set(outside), tried
+        assert tried.count(dead) <= 1, tried
+
+
+def test_a_static_voter_that_has_moved_is_found_at_its_advertised_address():
+    script = NatScript(configured=True)
+    assert script.find(9, 1, {"a": 7, "b": 8, "inside-9": 9})[-1] == "inside-9"
+
+
+@pytest.mark.parametrize("configured", [True, False], ids=["static voters", "bootstrap servers"])
+def test_a_leader_whose_connection_broke_is_tried_again_at_once(configured):
+    script, outside = NatScript(configured=configured), {"a": 7, "b": 8, "c": 9}
+    script.find(8, 1, outside)
+    script.respond(None)
+    tried = script.find(8, 1, outside)
+    assert set(tried) <= set(outside)
+    assert len(tried) <= 4, tried

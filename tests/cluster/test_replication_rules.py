@@ -176,6 +176,15 @@ def test_r11_a_leader_that_wrote_nothing_can_follow_again(stage):
     assert stage.replica(2).log.leader_epochs.entries == stage.replica(1).log.leader_epochs.entries
 
 
+def test_r17_a_purge_succeeds_after_a_follower_has_raised_its_own_log_start(stage):
+    stage.produce(b"b", b"c")
+    stage.run_for(1000)
+    stage.replica(2).log.advance_log_start(3)  # as its own retention does
+    stage.run_for(1000)
+    deleted = stage.result(1, requests.delete_records(TOPIC, 3))
+    assert (deleted.error_code, deleted.low_watermark) == (0, 3)
+
+
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("start", [3, 4, 6])
 def test_r12_r17_a_follower_behind_the_log_start_restarts_there_kafka_9491(stage, start):

@@ -19,6 +19,36 @@ WITH_KAFKA = [pytest.mark.slow, pytest.mark.java]
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("controller", [BARNABAS, pytest.param(KAFKA, marks=WITH_KAFKA)])
+def test_a_topic_is_auto_created_with_the_rights_of_the_client_that_asks_for_it(tmp_path, controller):
+    settings = AUTHORIZER | sasl_listener("CLIENTS", "alice") | {"allow.everyone.if.no.acl.found": "false"}
+    settings["listener.security.protocol.map"] = (
+        "PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"
+    )
+    cluster = Cluster(tmp_path, [BARNABAS], [controller], overrides=settings)
+    broker, port = cluster.brokers[1], cluster.reserve_port()
+    broker.properties["listeners"] += f",CLIENTS://127.0.0.1:{port}"
+    with cluster:
+        with Wire(broker.port) as admin:
+            add_acls(admin, "ANONYMOUS allow cluster_action cluster", "alice allow create topic hers*")
+            add_acls(admin, "alice allow describe topic *")
+        broker.stop()
+        cluster.controllers[0].stop()
+        for node in cluster.controllers[0], broker:
+            node.properties["super.users"] = "User:admin"
+            node.start()
+        with Wire(port) as alice:
+            log_in(alice, "alice")
+
+            def error_of(name):
+                topics = [m.MetadataRequestMetadataRequestTopic(name=name)]
+                return alice.ask(m.MetadataRequest(topics=topics), 12).topics[0].error_code
+
+            eventually(lambda: error_of("hers") == 0, "the topic", 30)
+            assert error_of("his") == ErrorCode.TOPIC_AUTHORIZATION_FAILED
+
+
+@pytest.mark.extended
 @pytest.mark.parametrize("other", [BARNABAS, pytest.param(KAFKA, marks=WITH_KAFKA)])
 def test_a_sasl_ssl_cluster_replicates_and_applies_acls_and_quotas_to_forwarded_requests(tmp_path, other):
     certificates = Certificates(tmp_path)

@@ -206,9 +206,8 @@ class MetadataObserver:
 
         self._channel.send(self._quorum.address, request, received, _WAIT_MS + self._timeout_ms)
 
-    def _try_another(self, why: str, again: Callable[[], None], *, has_responded: bool = False) -> None:
-        """Warn of the current address and leave it. `has_responded`: as a controller of this cluster."""
-        if not has_responded:
+    def _try_another(self, why: str, again: Callable[[], None], *, is_standby: bool = False) -> None:
+        if not is_standby:
             self._quorum.note_silence()
         controller = address_text(*self._quorum.address)
         if self.failures.get(controller) != why:
@@ -396,7 +395,7 @@ class MetadataObserver:
             self._quorum.rotate(address)
             self._quorum.connector.call_later(self._backoff_ms, self._fetch)
         else:
-            self._try_another("not the active controller", self._fetch, has_responded=True)
+            self._try_another("not the active controller", self._fetch, is_standby=True)
 
     def _leader_of_older_epoch(self, epoch: int) -> None:
         """Skip a controller that has missed an election, or raise if the quorum has gone back in time.
@@ -416,7 +415,6 @@ class MetadataObserver:
             f"it is in epoch {epoch}, but this broker has seen epoch {self.leader_epoch}, "
             "so it has missed an election, or was reset or restored",
             self._fetch,
-            has_responded=True,
         )
 
     def _apply_fetched(self, data: Any) -> None:

@@ -67,13 +67,12 @@ class Quorum:
         self._bootstrap = bootstrap
         self._node_id = node_id
         self._timeout_ms = timeout_ms
-        self._rotations = 0
-        self._responds: dict[Address, bool] = {}  # as a controller of this cluster, when it was last tried
+        self._responded: set[Address] = set()  # as a controller of this cluster
+        self._silent: set[Address] = set()  # in this search
         self._visited: set[Address] = set()  # in this round of the search
-        self._named: tuple[int, Address] | None = (
-            None  # the epoch and the leader that the search has heard of
-        )
+        self._named: tuple[int, Address] | None = None  # the last epoch and leader that the search heard of
         self._searching_since_ms: int | None = None
+        self._reached_epoch = -1  # of the last leader that was found
         self._channels: dict[str, Channel] = {}
 
     def channel(self, purpose: str) -> Channel:
@@ -119,11 +118,8 @@ class Quorum:
     def address_of(self, node_id: int) -> Address | None:
         """Return a voter's configured address, or the advertised one if that has a better chance."""
         configured, advertised = self.configured.get(node_id), self.voters.get(node_id)
-        if configured is None or (
-            advertised and not self._is_likely(configured) and self._responds.get(advertised, True)
-        ):
-            return advertised
-        return configured
+        has_moved = advertised in self._responded and configured not in self._responded
+        return advertised if configured is None or configured in self._silent or has_moved else configured
 
     def is_majority(self, addresses: set[Address]) -> bool:
         """Whether these are the addresses of most voters. If none is known, each address counts."""
@@ -136,51 +132,52 @@ class Quorum:
 
     def note_response(self, *, is_leader: bool) -> None:
         """Note that `address` has responded as a controller of this cluster."""
-        self._responds[self.address] = True
+        self._responded.add(self.address)
+        self._silent.discard(self.address)
+        if is_leader:
+            self._reached_epoch = self.epoch
         if is_leader and self._searching_since_ms is not None:
             self._searching_since_ms = None
-            self._visited.clear()
-            known = self.known_addresses()
-            self._responds = {one: responds for one, responds in self._responds.items() if one in known}
+            self._visited, self._silent = set(), set()
+            self._responded.intersection_update(self.known_addresses())
 
     def note_silence(self) -> None:
-        self._responds[self.address] = False
-
-    def _is_likely(self, address: Address) -> bool:
-        return self._responds.get(address, address in self._bootstrap)
+        self._silent.add(self.address)
 
     def rotate(self, leader: Address | None = None) -> None:
-        """Try the next controller, given the address that the last one has named as the leader's.
-
-        An unreachable address costs seconds of the broker's session. So those that have responded come
-        first, then the configured ones that were never tried, and any other only after a round of those.
-        """
-        now_ms, known = self.clock.monotonic_ms(), self.known_addresses()
+        """Try the next controller, given the address that the last one has named as the leader's."""
         if self._searching_since_ms is None:
-            self._searching_since_ms = now_ms
+            self._searching_since_ms = self.clock.monotonic_ms()
         if leader is not None and self._named != (self.epoch, leader):
             self._named = self.epoch, leader
             self._visited.clear()  # any of them may have won meanwhile
         self._visited.add(self.address)
-        likely = sorted(
-            filter(self._is_likely, known), key=lambda one: (one != leader, one not in self._responds)
-        )
-        if unvisited := [one for one in likely if one not in self._visited]:
-            self.switch_to(unvisited[0])
-            return
-        self._visited.clear()
-        others = [one for one in known if one not in likely]
-        if leader is not None and leader not in self._responds:
-            self.switch_to(leader)
-        elif others and (not likely or now_ms - self._searching_since_ms >= _PATIENCE_MS):
-            self._rotations += 1
-            self.switch_to(
-                leader
-                if leader in others and self._rotations % 2
-                else others[self._rotations // 2 % len(others)]
-            )
-        else:
-            self.switch_to(likely[0])
+        is_patient = self.clock.monotonic_ms() - self._searching_since_ms < _PATIENCE_MS
+        candidates = self._candidates(leader, is_patient)
+        if self._visited.issuperset(candidates):
+            self._visited = {self.address}
+        self.switch_to(next((one for one in candidates if one not in self._visited), candidates[0]))
+
+    def _candidates(self, leader: Address | None, is_patient: bool) -> list[Address]:
+        """Return the addresses for one round of the search, the most promising first.
+
+        An unreachable address costs seconds of the broker's session, and behind NAT every advertised one is
+        unreachable. So those that have responded or are configured come first.
+        """
+        known = self.known_addresses()
+        trusted = [one for one in known if one in self._responded or one in self._bootstrap]
+        trusted.sort(key=lambda one: (one != leader, one not in self._responded))
+        awake = [one for one in trusted if one not in self._silent]
+        found = [*awake]
+        if leader is not None and self.epoch != self._reached_epoch:
+            found.append(leader)
+        if leader is not None or not awake or not is_patient:
+            found += trusted
+        if not awake:
+            found += (address for node_id, address in self.voters.items() if node_id not in self.configured)
+        if not is_patient:
+            found += known
+        return found
 
     def send(
         self, purpose: str, request: Message, on_response: OnResponse, timeout_ms: int | None = None

@@ -96,7 +96,13 @@ class Membership:
         self._check(broker)
         records = []
         if before is not None and before.incarnation_id == broker.incarnation_id:
-            broker = replace(before, endpoints=broker.endpoints, features=broker.features, rack=broker.rack)
+            broker = replace(
+                before,
+                endpoints=broker.endpoints,
+                features=broker.features,
+                rack=broker.rack,
+                log_dirs=before.log_dirs or broker.log_dirs,
+            )
         elif before is not None and broker.broker_id in self._sessions:
             raise ApiError(ErrorCode.DUPLICATE_BROKER_REGISTRATION)
         else:

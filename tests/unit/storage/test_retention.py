@@ -326,3 +326,13 @@ def test_reads_continue_while_retention_deletes_earlier_and_leased_segments() ->
     assert not [name for name in machine.disk.list_dir("/a/t-0") if name.endswith(".deleted")]
     assert bytes(held.read()) == before, "F22: a response in flight has its file"
     held.release()
+
+
+def test_a_log_that_the_cleaner_has_queued_does_not_cancel_the_check_of_the_others():
+    harness = RetentionHarness()
+    harness.log(0, batches=1)
+    other = harness.log(1, batches=5)
+    harness.clock.advance_ms(2 * WEEK_MS)
+    harness.manager.retention.check_soon(next(iter(harness.manager.registry.logs)))
+    harness.search()
+    assert other.log_start_offset == 5
