@@ -75,7 +75,7 @@ def test_a_zookeeper_brokers_directory_that_the_controllers_do_not_know_is_refus
     disk.make_dirs("/data/never-migrated-0")
     text = f"version=0\nbroker.id=4\ncluster.id={CLUSTER_ID}\n".encode()
     disk.open("/data/meta.properties", create=True).write_at(0, [text])
-    with pytest.raises(StartError, match="version 0, .* with ZooKeeper.* migrate it"):
+    with pytest.raises(StartError, match=r"version 0, .* with ZooKeeper.* migrate it"):
         stage.start(4)
     assert 4 not in stage.image.brokers
     assert disk.is_dir("/data/never-migrated-0")
@@ -157,5 +157,5 @@ def test_a_broker_registers_its_directories_once_the_metadata_version_has_them(s
 
 def test_several_directories_are_refused_while_the_metadata_version_lacks_them(stage):
     set_metadata_version(stage, DIRECTORIES_SINCE - 1)
-    with pytest.raises(StartError, match="several log directories need metadata.version 3.7-IV2"):
+    with pytest.raises(StartError, match=r"several log directories need metadata\.version 3\.7-IV2"):
         stage.start(4, log_dirs="/data,/more")

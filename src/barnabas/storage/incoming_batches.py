@@ -20,6 +20,7 @@ from barnabas.protocol.record_batch import (
     HeaderFields,
 )
 from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX, BatchHead, parse_head
+from barnabas.storage.old_formats import OLD_FORMAT_REMEDY, old_message_at
 from barnabas.storage.producer_state.states import EndTransactionMarker, parse_marker
 from barnabas.system.disk import Buffer
 
@@ -109,6 +110,11 @@ def take_batches(
     position, total, newest = 0, len(view), NO_TIMESTAMP
     while position < total:
         head = parse_head(view, position, position) if total - position >= HEADER_BYTES else None
+        if head is None and (old := old_message_at(lambda at, n: bytes(view[at : at + n]), position, total)):
+            if heads and leader_epoch is not None:
+                break
+            why = f"offset {old.last_offset} has message format {old.magic}; {OLD_FORMAT_REMEDY}"
+            raise ApiError(ErrorCode.CORRUPT_MESSAGE, why)
         end = position + (HEADER_BYTES if head is None else head.size)
         if leader_epoch is not None and (end > total or (heads and end > bytes_max)):
             break

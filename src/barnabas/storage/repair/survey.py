@@ -195,6 +195,8 @@ class Survey:
     def _pass_old(self, old: OldMessage) -> None:
         """Move past intact messages of an old format. They are no corruption, but cannot be served."""
         verifier, first = self.verifier, self.verifier.next_offset
+        if self._corrupt is not None and (one := old_message_at(verifier.read, old.position, old.end)):
+            first = max(first, one.last_offset)  # a compressed set names only its last offset
         self._close(first)
         verifier.position, verifier.next_offset = old.end, max(first, old.last_offset + 1)
         self.damage.append(
