@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.entropy import Entropy
@@ -37,6 +38,8 @@ FIRST_CHECK_MS: Final = 1_000
 
 IDLE_PROCESS_MS: Final = 60_000
 """Idle child processes are stopped after this long, to free their memory."""
+
+_LOAD_FACTOR_MIN: Final = 0.01
 
 
 class LogCleaning:
@@ -175,11 +178,15 @@ class LogCleaning:
 def _config(settings: Settings) -> CleanerConfig:
     from barnabas.storage.log_cleaner.config import CleanerConfig  # noqa: PLC0415
 
+    load_factor = settings.number("log.cleaner.io.buffer.load.factor")
+    if not _LOAD_FACTOR_MIN <= load_factor <= 1:  # Apache Kafka accepts any number
+        load_factor = CleanerConfig().dedupe_load_factor
+    rate = settings.number("log.cleaner.io.max.bytes.per.second")
     return CleanerConfig(
         threads=settings.integer("log.cleaner.threads"),
         backoff_ms=settings.integer("log.cleaner.backoff.ms"),
         dedupe_buffer_bytes=settings.integer("log.cleaner.dedupe.buffer.size"),
-        dedupe_load_factor=settings.number("log.cleaner.io.buffer.load.factor"),
+        dedupe_load_factor=load_factor,
         io_buffer_bytes=settings.integer("log.cleaner.io.buffer.size"),
-        io_bytes_per_second_max=settings.number("log.cleaner.io.max.bytes.per.second"),
+        io_bytes_per_second_max=rate if rate > 0 else inf,
     )
