@@ -83,6 +83,9 @@ batch could hold uncompressed.
 SIZE_CHECKED_RECORDS_MAX = 1_000_000
 """Records in a batch whose records must each be checked against max.decompressed.message.bytes."""
 
+PARTITIONS_PER_REQUEST_MAX = 10_000
+"""Partitions that one request may create, as in Apache Kafka."""
+
 FETCH_PARTITIONS_MAX = 100_000
 """Partitions in one fetch session, which can grow with every request."""
 

@@ -285,6 +285,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
             else address_text(*bind_address("--listen", options.listen)),
             container=container,
             data_dir=data_dir,
+            is_temporary=scratch is not None,
         )
     except SettingsError as error:
         raise UsageError(str(error)) from error

@@ -527,7 +527,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".protocol.lost_offsets": "ATTRIBUTES_POSITION HEADER HEADER_BYTES LOG_OVERHEAD_BYTES MAGIC crc32c",
     },
     "cli.group_offsets": {"": "Held=PartitionOffsets"},
-    "config.broker_checks": {"": "FIXED_HERE=STARTUP_ONLY_KEYS"},
+    "config.broker_checks": {"": "FIXED_HERE=STARTUP_ONLY_KEYS", "types": "MappingProxyType"},
     "controller.elections": {
         "": "answer_election=election_results",
         ".controller.partition_changes": "all_partitions",

@@ -13,9 +13,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from barnabas.config import derived, image
-from barnabas.config.broker_checks import connections_per_ip, static_problems
+from barnabas.config.broker_checks import connections_per_ip, static_problems, usable_configs
 from barnabas.config.cluster import check_cluster
-from barnabas.config.definitions import BROKER, LISTENER_PREFIX, ConfigError, broker_definition
+from barnabas.config.definitions import (
+    BROKER,
+    LISTENER_PREFIX,
+    TOPIC,
+    BrokerConfigs,
+    ConfigError,
+    broker_definition,
+)
 from barnabas.config.downgrades import downgrade_warnings
 from barnabas.config.environment import Environment, sasl_defaults
 from barnabas.config.listeners import (
@@ -183,10 +190,11 @@ class Settings:
     def with_dynamic(self, cluster: Mapping[str, str], broker: Mapping[str, str]) -> Settings:
         """Return the settings with the cluster-wide and then the per-broker dynamic configs applied.
 
-        Malformed values, which another broker may have stored, are ignored.
+        Malformed and harmful values, which another broker may have stored, are ignored.
         """
         values = dict(self._set)
-        for given, source in ((cluster, _DYNAMIC_DEFAULT), (broker, _DYNAMIC)):
+        usable = usable_configs(BrokerConfigs(broker=broker, cluster=cluster, static=texts_of(values)))[0]
+        for given, source in ((usable.cluster, _DYNAMIC_DEFAULT), (usable.broker, _DYNAMIC)):
             for name, text in given.items():
                 definition = broker_definition(name)
                 if definition is None or not definition.dynamic:
@@ -316,6 +324,7 @@ def load_settings(
     listen: str | None = None,
     container: tuple[str, int] | None = None,
     data_dir: tuple[str, SettingSource] | None = None,
+    is_temporary: bool = False,
 ) -> Settings:
     """Read all sources, check every key and value, and log what has no effect.
 
@@ -326,6 +335,7 @@ def load_settings(
         listen: HOST:PORT to move the client listener to.
         container: the advertised host and the port of an additional listener on all interfaces.
         data_dir: a literal path and its source. It wins over all but overrides; if BUILT_IN, over nothing.
+        is_temporary: the data is discarded at the end, so a harmful value gets only a warning.
 
     Raises:
         SettingsError: a file cannot be read, a value is invalid, or a key is refused.
@@ -356,6 +366,7 @@ def load_settings(
         raise _listeners_error(error, provided) from None
     _name_assignors(values)
     _check_values(values, provided)
+    _raise_internal_segment_bytes(values)
     draft = Settings(values, data_dir=directory)
     _adjust_defaults(values, draft)
     derived.derive_node_id(
@@ -380,10 +391,16 @@ def load_settings(
     _check_groups(settings)
     _check_release(settings)
     _check_statuses(settings.statuses(), values)
-    for problem in static_problems(settings.static_values):
-        _log.warning("check the configuration: %s", problem)
+    _check_problems(settings, is_temporary=is_temporary)
     _warn_of_replication_factors(settings)
     return settings
+
+
+def _check_problems(settings: Settings, *, is_temporary: bool) -> None:
+    if not is_temporary and (harmful := list(static_problems(settings.static_values, only_harmful=True))):
+        raise SettingsError("; ".join(harmful))
+    for problem in dict.fromkeys(static_problems(settings.static_values)):
+        _log.warning("check the configuration: %s", problem)
 
 
 def _warn_of_replication_factors(settings: Settings) -> None:
@@ -436,6 +453,16 @@ def _adjust_defaults(values: Values, draft: Settings) -> None:
         for name in SHIPPED:
             if name.endswith(("replication.factor", "min.isr")) and values[name][1] == BUILT_IN:
                 del values[name]  # Apache Kafka's defaults replicate the internal topics
+
+
+def _raise_internal_segment_bytes(values: Values) -> None:
+    """Raise a segment size with which an internal topic could not be created. Kafka 3 allowed any."""
+    for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic"):
+        if given := values.get(key := f"{topic}.segment.bytes"):
+            valid = TOPIC.definition("segment.bytes").nearest(given[0])
+            if valid != BROKER.parse(key, given[0]):
+                _log.warning("%s is below the minimum segment size; using %s", key, valid)
+                values[key] = (str(valid), given[1])
 
 
 def _name_assignors(values: Values) -> None:
@@ -497,7 +524,7 @@ def _check_listeners(settings: Settings, provided: frozenset[str]) -> None:
 
 
 def _check_supported(settings: Settings) -> None:
-    """Raise SettingsError for unusable roles, voters, cluster, tiered storage or offsets codec settings."""
+    """Raise SettingsError for unusable roles, voters, cluster, tiered storage or codec settings."""
     if not settings.strings("process.roles"):
         raise SettingsError("process.roles must be broker,controller (standalone) or broker (in a cluster)")
     voters = settings.strings("controller.quorum.voters")
@@ -515,9 +542,9 @@ def _check_supported(settings: Settings) -> None:
             _log.warning("remote.log.storage.* has no effect without remote.log.storage.system.enable=true")
     elif problem := store_problem(*store):
         raise SettingsError(problem)
-    codec = settings.integer("offsets.topic.compression.codec")
-    if not 0 <= codec <= _CODEC_MAX:
-        raise SettingsError(f"offsets.topic.compression.codec is {codec}, codecs are 0 to {_CODEC_MAX}")
+    for key in ("offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"):
+        if not 0 <= (codec := settings.integer(key)) <= _CODEC_MAX:
+            raise SettingsError(f"{key} is {codec}, codecs are 0 to {_CODEC_MAX}")
 
 
 def _check_release(settings: Settings) -> None:
@@ -544,7 +571,7 @@ def _check_groups(settings: Settings) -> None:
         )
     if problem := _group_range_problem(settings, "consumer"):
         raise SettingsError(problem)
-    # Only warnings: releases without streams groups started with any of these values.
+    # Only warnings: streams groups work with these values, and releases without them started too.
     if problem := _group_range_problem(settings, "streams"):
         _log.warning("%s; Apache Kafka would refuse to start", problem)
     for key, known in (("assignors", "sticky"), ("topology.description.plugin.class", IN_MEMORY_PLUGIN)):

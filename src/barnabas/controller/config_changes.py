@@ -7,7 +7,7 @@ Each resource succeeds or fails independently and atomically.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
@@ -168,10 +168,10 @@ def plan_resource(
     after = {} if replace_all else dict(before)
     for alteration in resource.alterations:
         _apply(alteration, key, after, context)
-    _check_resource(key, before, after, context)
+    given = {a.name for a in resource.alterations if a.name in after}
+    _check_resource(key, before, after, given, context)
     names = list(dict.fromkeys([*(a.name for a in resource.alterations), *before]))
     # Write a broker config even if it is unchanged, so that the broker reloads the files it names.
-    given = {a.name for a in resource.alterations if a.name in after}
     records = [
         VersionedRecord(
             messages.ConfigRecord(
@@ -292,20 +292,25 @@ def _fallback(resource: ConfigResource, name: str, context: ConfigContext) -> st
 
 
 def _check_resource(
-    resource: ConfigResource, before: Mapping[str, str], after: Mapping[str, str], context: ConfigContext
+    resource: ConfigResource,
+    before: Mapping[str, str],
+    after: Mapping[str, str],
+    given: Collection[str],
+    context: ConfigContext,
 ) -> None:
     match resource[0]:
         case ConfigResourceType.TOPIC:
             validate_topic_configs(after, context.brokers, before)
         case ConfigResourceType.BROKER:
-            validate_broker_configs(after, per_broker=bool(resource[1]))
-            _check_elr(resource[1], before, after, context)
             changed = [n for n in dict.fromkeys((*before, *after)) if before.get(n) != after.get(n)]
+            new_values = {name: after[name] for name in changed if name in after}
+            validate_broker_configs(new_values, per_broker=bool(resource[1]))
+            _check_elr(resource[1], before, after, context)
             brokers_after = _brokers_after(resource[1], after, context)
             check_broker_configs(changed, context.brokers, brokers_after)
-            _check_enforceable({name: after[name] for name in changed if name in after}, context)
-            # Check unchanged values too: the files they name may have changed.
-            if context.check_listeners and any("ssl." in name for name in (*before, *after)):
+            _check_enforceable(new_values, context)
+            # Setting a key store to the same path reloads it, and the file may have changed.
+            if context.check_listeners and any("ssl." in name for name in (*changed, *given)):
                 context.check_listeners(brokers_after)
         case ConfigResourceType.GROUP:
             validate_group_configs(after, context.brokers, before)

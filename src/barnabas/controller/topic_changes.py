@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
+from barnabas.base import limits
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.config.definitions import BrokerConfigs, ConfigEntry, describe_topic
@@ -27,7 +28,7 @@ from barnabas.metadata.snapshot_records import partition_record, partition_recor
 from barnabas.metadata.topic_names import collision_form, validate_topic_name
 from barnabas.protocol import messages
 
-PARTITIONS_PER_REQUEST_MAX: Final = 10_000
+PARTITIONS_PER_REQUEST_MAX: Final = limits.PARTITIONS_PER_REQUEST_MAX
 RECORDS_PER_REQUEST_MAX: Final = 10_000
 """The most records that one request may write, since they are committed as one unit."""
 

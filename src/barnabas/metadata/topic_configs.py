@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
 from typing import Any, Final
 
+from barnabas.config.broker_checks import usable_configs
 from barnabas.config.definitions import TOPIC, BrokerConfigs, ConfigError, topic_value
 from barnabas.config.value_types import value_text
 from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataImage
@@ -25,6 +26,7 @@ LOG_CONFIGS_MAX: Final = 1024
 
 def topic_log_config(overrides: Mapping[str, str], brokers: BrokerConfigs) -> LogConfig:
     """Return the LogConfig of a topic: its overrides, else the broker's, else the defaults."""
+    brokers = usable_configs(brokers)[0]
     values: dict[str, Any] = {}
     for item in fields(LogConfig):
         value: Any = topic_value(item.name.replace("_", "."), overrides, brokers)[0]

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.config.broker_checks import ALL_LOG_DIRS
+from barnabas.config.broker_checks import ALL_LOG_DIRS, usable_configs
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.config.policy import BrokerPolicy, describe_ignored
 from barnabas.config.settings import Settings
@@ -127,6 +127,12 @@ class DynamicConfigs:
         return self._settings.with_dynamic(now.cluster, now.broker)
 
     def _apply(self) -> None:
+        for name, why in usable_configs(self._controller.broker_configs())[1].items():
+            _log.warning(
+                "ignoring the dynamic config %s: %s; change or delete it with `barnabas configs alter`",
+                name,
+                why.rstrip("."),
+            )
         now = self.current()
         self._reactor.limit_connections(configs.connection_limits(now))
         for name, listener in self._listeners.items():

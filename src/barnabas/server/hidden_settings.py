@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterator
 from dataclasses import replace
 
+from barnabas.config.broker_checks import usable_configs
 from barnabas.config.definitions import BROKER_SYNONYMS, LISTENER_PREFIX, BrokerConfigs, broker_definition
 from barnabas.config.settings import Settings
 from barnabas.config.status import APPLIED
@@ -21,6 +22,7 @@ def warn_of_hidden(settings: Settings, configs: BrokerConfigs) -> None:
 
 def hidden_settings(settings: Settings, configs: BrokerConfigs) -> dict[str, str]:
     """Return each setting of the user that a different dynamic value hides, with a reason without secrets."""
+    configs = usable_configs(configs)[0]
     pairs = [pair for stored in {**configs.cluster, **configs.broker} for pair in _hidden_by(stored, configs)]
     if not pairs:
         return {}
@@ -44,7 +46,7 @@ def hidden_settings(settings: Settings, configs: BrokerConfigs) -> dict[str, str
 def _hidden_by(stored: str, configs: BrokerConfigs) -> Iterator[tuple[str, str]]:
     """Yield the name of each static setting that one dynamic config overrides, paired with `stored`."""
     definition = broker_definition(stored)
-    if definition is None or not definition.dynamic:
+    if definition is None or not definition.dynamic or "startup" in definition.flags:
         return
     try:
         value = definition.parse(configs.broker.get(stored, configs.cluster.get(stored, "")))

@@ -114,12 +114,12 @@ def run(channel: socket.socket) -> None:
 
     stopping = threading.Event()
     try:
-        overrides = [f"{key}={value}" for key, value in order["config"].items()]
         settings = load_settings(
             environ={key: text for key, text in os.environ.items() if not re.match(_SETTING_VARIABLES, key)},
-            overrides=overrides,
+            overrides=[f"{key}={value}" for key, value in order["config"].items()],
             container=order["container"],
             data_dir=(order["data_dir"], SettingSource("barnabas.testing")),
+            is_temporary=True,
         )
         server = (
             ControllerServer(settings)
