@@ -9,6 +9,7 @@ from barnabas.metadata.formatting import read_meta_properties
 from barnabas.metadata.records import VersionedRecord
 from barnabas.metadata.snapshot_records import DIRECTORIES_SINCE
 from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import StartError
 from harness.cluster import CLUSTER_ID
 from tests.cluster import requests
@@ -70,15 +71,16 @@ def test_a_migrated_brokers_directory_is_served_and_stays_as_kafka_left_it(stage
     assert meta_properties(stage, 1) == text
 
 
-def test_a_zookeeper_brokers_directory_that_the_controllers_do_not_know_is_refused(stage):
+@pytest.mark.parametrize("topic", ["never-migrated", TOPIC])
+def test_a_zookeeper_brokers_directory_that_the_controllers_do_not_know_is_refused(stage, topic):
     disk = stage.disks[4] = type(stage.disks[1])(stage.clock)
-    disk.make_dirs("/data/never-migrated-0")
+    disk.make_dirs(f"/data/{topic}-0")
     text = f"version=0\nbroker.id=4\ncluster.id={CLUSTER_ID}\n".encode()
     disk.open("/data/meta.properties", create=True).write_at(0, [text])
     with pytest.raises(StartError, match=r"version 0, .* with ZooKeeper.* migrate it"):
         stage.start(4)
     assert 4 not in stage.image.brokers
-    assert disk.is_dir("/data/never-migrated-0")
+    assert disk.is_dir(f"/data/{topic}-0")
     assert meta_properties(stage, 4) == text
 
 
@@ -159,3 +161,20 @@ def test_several_directories_are_refused_while_the_metadata_version_lacks_them(s
     set_metadata_version(stage, DIRECTORIES_SINCE - 1)
     with pytest.raises(StartError, match=r"several log directories need metadata\.version 3\.7-IV2"):
         stage.start(4, log_dirs="/data,/more")
+
+
+def test_a_broker_offers_no_version_of_a_forwarded_request_that_its_controller_lacks(stage):
+    def newest():
+        return {one.api_key: one.max_version for one in stage.ask(1, versions).api_keys}
+
+    versions = m.ApiVersionsRequest(client_software_name="test", client_software_version="1")
+    before = newest()
+    older = {ApiKey.UPDATE_FEATURES: range(2), ApiKey.ALTER_PARTITION_REASSIGNMENTS: range(1)}
+    services = stage.controller.services
+    services.advertised_apis = {**services.advertised_apis, **older, ApiKey.DESCRIBE_ACLS: range(2)}
+    stage.stop(1)
+    stage.start(1)
+    assert {key: version for key, version in newest().items() if version != before[key]} == {
+        ApiKey.UPDATE_FEATURES: 1,
+        ApiKey.ALTER_PARTITION_REASSIGNMENTS: 0,
+    }

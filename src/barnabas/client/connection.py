@@ -52,6 +52,11 @@ class Conversation:
     def in_flight(self) -> int:
         return len(self._waiting)
 
+    @property
+    def offered_versions(self) -> dict[int, tuple[int, int]]:
+        """The other side's oldest and newest version, by API key; empty before the handshake."""
+        return self._versions or {}
+
     def handshake_frame(self, version: int | None = None) -> list[bytes]:
         """Return the ApiVersions request that opens every connection, by default in the newest version."""
         newest = _newest(messages.BY_KEY[ApiKey.API_VERSIONS])

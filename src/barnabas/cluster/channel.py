@@ -78,11 +78,14 @@ class _Request:
 class Channel:
     """Pipelines requests over one connection. A failure fails all of them; the next request reconnects.
 
-    `failure` says why the last connection ended.
+    Attributes:
+        failure: why the last connection ended.
+        offered_versions: the node's oldest and newest version by API key, as of the last handshake.
     """
 
     def __init__(self, connector: Connector, client_id: str) -> None:
         self.failure = ""
+        self.offered_versions: dict[int, tuple[int, int]] = {}
         self._connector = connector
         self._client_id = client_id
         self._address: Address | None = None
@@ -171,6 +174,7 @@ class Channel:
         older = conversation.handshake_received((yield conversation.handshake_frame()))
         while older is not None:
             older = conversation.handshake_received((yield conversation.handshake_frame(older)))
+        self.offered_versions = conversation.offered_versions
         if self._connector.authenticate is not None:
             host = address[:1] if self._connector.is_login_by_host else ()
             session_ms = yield from self._exchange(self._connector.authenticate(*host))

@@ -46,6 +46,7 @@ class Quorum:
         cluster_id: None until a broker with empty directories has learnt it.
         epoch: the newest quorum epoch that a controller of this cluster has reported.
         refusals: how many connections in a row have reached a node at `address` that is not the leader.
+        offered_versions: the last known leader's oldest and newest version, by API key.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class Quorum:
         self.configured: dict[int, Address] = {}
         self.cluster_id: str | None = None
         self.epoch = self.refusals = 0
+        self.offered_versions: dict[int, tuple[int, int]] = {}
         self.clock = clock
         self._bootstrap = bootstrap
         self._node_id = node_id
@@ -136,6 +138,7 @@ class Quorum:
         self._silent.discard(self.address)
         if is_leader:
             self._reached_epoch = self.epoch
+            self.offered_versions = self.channel(METADATA).offered_versions
         if is_leader and self._searching_since_ms is not None:
             self._searching_since_ms = None
             self._visited, self._silent = set(), set()

@@ -6,7 +6,7 @@ so a client that stays with one broker reads its own writes.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from copy import copy
 from dataclasses import replace
 from functools import partial
@@ -15,6 +15,7 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.client.errors import error_name
 from barnabas.cluster.envelope import body_of, envelope_of
+from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.routes import ROUTES, Route
@@ -70,6 +71,29 @@ class ForwardedRoute(Route):
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._local, name)
+
+
+class AdvertisedApis(Mapping[int, range]):
+    """The versions that a broker in a cluster reports, by API key.
+
+    A request is forwarded in the client's version, so clients must not choose one that is too new for the
+    active controller.
+    """
+
+    def __init__(self, quorum: Quorum) -> None:
+        self._quorum = quorum
+
+    def __getitem__(self, key: int) -> range:
+        own, offered = ROUTES[key].advertised, self._quorum.offered_versions.get(key)
+        if offered is None or key not in FORWARDED + _CONFIGS:
+            return own
+        return range(own.start, min(own.stop, offered[1] + 1)) or own
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(ROUTES)
+
+    def __len__(self) -> int:
+        return len(ROUTES)
 
 
 def forwarded_routes(controller: RemoteController) -> dict[int, Route]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, cast
@@ -528,7 +528,7 @@ class Broker:
                 slots=settings.integer("max.incremental.fetch.session.cache.slots"), entropy=self._entropy
             ),
             settings=configs.handler_settings(self._dynamic.current()),
-            advertised_apis={key: route.advertised for key, route in ROUTES.items()},
+            advertised_apis=self._advertised_apis(),
             release=settings.kafka_release,
             unlimited_listeners=self._unlimited_listeners(),
             advertised=advertised,
@@ -558,6 +558,11 @@ class Broker:
         self._listen_locally()
         self._schedule_periodic_tasks()
         coordinators.load_soon()
+
+    def _advertised_apis(self) -> Mapping[int, range]:
+        if self._cluster is not None:
+            return self._cluster.advertised_apis
+        return {key: route.advertised for key, route in ROUTES.items()}
 
     def _unlimited_listeners(self) -> frozenset[str]:
         """Return the listeners that brokers use, which `compatibility.kafka.version` does not limit."""

@@ -29,7 +29,7 @@ from barnabas.config.cluster import controller_addresses, inter_broker_listener,
 from barnabas.config.settings import Settings
 from barnabas.controller.node_records import NodeIdentity
 from barnabas.fetch.reader import SelectReplica
-from barnabas.handlers.forwarding import forwarded_routes
+from barnabas.handlers.forwarding import AdvertisedApis, forwarded_routes
 from barnabas.metadata.formatting import LogDirsPlan
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.takeover import tiered_topics
@@ -98,6 +98,7 @@ class ClusterMember:
         self.controller = RemoteController(quorum, settings, self._fail)
         self.isr_source = ClusterIsrSource(self.controller.observer)
         self.routes = forwarded_routes(self.controller)
+        self.advertised_apis = AdvertisedApis(quorum)
         self.peers = Peers(
             self._connector(inter_broker_listener(settings).name, "sasl.mechanism.inter.broker.protocol"),
             self.controller.image,

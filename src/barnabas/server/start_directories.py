@@ -102,8 +102,8 @@ class StartDirectories:
         known = image.brokers.get(self._settings.node_id)
         self._logs.find_foreign_roots(known.broker_epoch if known else -1)
         if self._settings.is_clustered:
-            directory_check.check_formats(self._disk, self._logs.foreign_roots)
             self._check_migrated(plan, image)
+            directory_check.check_formats(self._disk, self._logs.foreign_roots)
             if len(self._logs.directories) > 1 and image.metadata_version < DIRECTORIES_SINCE:
                 raise MetadataError(
                     "several log directories need metadata.version 3.7-IV2 or later, or the controller could "
@@ -125,10 +125,9 @@ class StartDirectories:
         """Raise MetadataError for a ZooKeeper broker's directory, unless that broker was migrated."""
         known = image.brokers.get(self._settings.node_id)
         for root in plan.of_zookeeper:
-            has_known_topic = any(
-                key.topic in image.topics for key in directory_check.partitions_in(self._disk, root)
-            )
-            if known.is_migrating_zk_broker if known else not has_known_topic:
+            stored = (image.partition(*key) for key in directory_check.partitions_in(self._disk, root))
+            is_assigned = any(one is not None and self._settings.node_id in one.replicas for one in stored)
+            if known.is_migrating_zk_broker if known else not is_assigned:
                 raise MetadataError(
                     f"{zookeeper_text(root)}, and the controllers do not know it as a KRaft broker: "
                     "migrate it to KRaft with Apache Kafka 3.9 first"
