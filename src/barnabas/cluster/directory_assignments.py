@@ -11,6 +11,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.cluster.quorum import Quorum
 from barnabas.controller.directory_changes import directory_of
 from barnabas.metadata.image import DIRECTORY_LOST, MetadataImage
+from barnabas.metadata.snapshot_records import DIRECTORIES_SINCE
 from barnabas.protocol import messages as m
 
 _PER_REQUEST_MAX: Final = 2000
@@ -72,6 +73,8 @@ class DirectoryAssignments:
             self._send()
 
     def _send(self) -> None:
+        if self._image.metadata_version < DIRECTORIES_SINCE:
+            self._unsent.clear()  # the controller would log an error; all are reported after an upgrade
         sent = {key: self._unsent.pop(key) for key in list(islice(self._unsent, _PER_REQUEST_MAX))}
         self.is_busy = bool(sent)
         if not sent:
