@@ -589,3 +589,17 @@ def test_dirty_leader_epoch_files_are_written_over_several_iterations_before_the
         left.append(sum(log.leader_epochs.dirty for log in logs))
     assert list(dict.fromkeys(left)) == [2, 1, 0]
     assert "t 2 " in machine.text("/a/recovery-point-offset-checkpoint")
+
+
+def test_first_batches_without_a_leader_epoch_raise_no_doubt_about_the_log_start(caplog) -> None:
+    """Apache Kafka's cleaner leaves such batches when it rewrites messages of formats 0 and 1."""
+    machine = LogManagerHarness()
+    manager = machine.start()
+    machine.log(manager, batches=3)
+    manager.shutdown()
+    overwrite(machine, f"{0:020d}.log", 12, b"\xff" * 4)
+    write_file_durably(machine.disk, "/a/t-0/leader-epoch-checkpoint", b"0\n1\n0 1\n")
+    log = machine.start().registry.get("t", 0)
+    assert log is not None
+    assert (log.log_start_offset, log.log_end_offset) == (0, 3)
+    assert "log start offset" not in caplog.text

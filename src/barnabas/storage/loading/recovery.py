@@ -446,7 +446,11 @@ class OpeningLog:
                 segment.write_indexes(even_if_empty=True)
 
     def _is_gap(self, start: int, end: int) -> bool:
-        """Whether the batch headers show that the log skips the offsets [start, end). Raises OSError."""
+        """Whether the batch headers explain why no leader epoch covers [start, end). Raises OSError.
+
+        The log skips those offsets, or begins with a batch that has no epoch. Apache Kafka's cleaner writes
+        such batches for messages of formats 0 and 1.
+        """
         if start >= end:
             return False
         with suppress(ApiError):
@@ -454,7 +458,7 @@ class OpeningLog:
                 if segment.base_offset >= end:
                     return True
                 for head in _heads_from(segment, start):
-                    return head.base_offset >= end
+                    return head.base_offset >= end or head.leader_epoch == -1
         return False
 
     def _next_base(self, segment: LogSegment) -> int | None:

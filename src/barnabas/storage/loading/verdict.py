@@ -116,7 +116,7 @@ class LogFiles(NamedTuple):
         ends: of the last segments, in order. It is consumed only up to the first flaw or missing offset.
         lost_segments: the base offsets of closed segments whose indexes are there without the log file.
         epochs_start: where the first leader epoch starts, which is a second copy of the log start offset.
-        starts_with_gap: no batch is stored between the log start offset and `epochs_start`.
+        starts_with_gap: no batch with a leader epoch is known between the log start and `epochs_start`.
     """
 
     first_offset: int | None
