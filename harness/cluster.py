@@ -44,6 +44,7 @@ QUICK = {
 """Broker settings that detect failures in seconds and keep internal topics small."""
 
 _READY = {BARNABAS: b"ready in ", KAFKA: b"Kafka Server started"}
+_KAFKA_LOGGING = "defaultLogLevel=warn", "showDateTime=true", "log.kafka.server.KafkaRaftServer=info"
 
 
 def eventually(find: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
@@ -96,28 +97,33 @@ class Node:
         assert self.process is None, "already running"
         path = self.directory / "server.properties"
         path.write_text("".join(f"{name}={value}\n" for name, value in self.properties.items()))
-        is_controller = self.properties["process.roles"] == "controller"
+        is_controller = self.properties.get("process.roles") == "controller"
         if self.kind == BARNABAS:
             command = self.confinement.prepare(self.properties) + self.program
             command += ["serve", "--config", str(path), *["--testing"] * is_controller]
         else:
-            if not (self.data_dir / "meta.properties").exists():
-                options = "-t", self.cluster_id, "-c", str(path), *self.format_options
-                done = shared_tools().run(STORAGE, "format", *options)
-                assert done.status == 0, done.out + done.err
-            logging = "defaultLogLevel=warn", "showDateTime=true", "log.kafka.server.KafkaRaftServer=info"
-            command = [
-                toolchain.java_command(),
-                *self.jvm_flags,
-                *(f"{SIMPLE_LOGGER}.{one}" for one in logging),
-            ]
-            command += ["-cp", toolchain.kafka_classpath(), "kafka.Kafka", str(path)]
+            command = self._prepare_kafka(path)
         with self.log_path.open("ab") as log:
             self._log_start = log.tell()
             environment = os.environ | ({"CLUSTER_ID": self.cluster_id} if is_controller else {})
             self.process = subprocess.Popen(
                 self.prefix + command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
             )
+
+    def _prepare_kafka(self, path: Path) -> list[str]:
+        """Format an empty directory, and return the command that runs Apache Kafka with these settings."""
+        if not (self.data_dir / "meta.properties").exists():
+            options = "-t", self.cluster_id, "-c", str(path), *self.format_options
+            done = shared_tools().run(STORAGE, "format", *options)
+            assert done.status == 0, done.out + done.err
+        return [*self._java(toolchain.kafka_classpath()), "kafka.Kafka", str(path)]
+
+    def _java(self, classpath: str) -> list[str]:
+        logging = [f"{SIMPLE_LOGGER}.{one}" for one in _KAFKA_LOGGING]
+        return [toolchain.java_command(), *self.jvm_flags, *logging, "-cp", classpath]
+
+    def _ready_text(self) -> bytes:
+        return _READY[self.kind]
 
     def current_log(self) -> bytes:
         """Return what the node has logged since its last launch."""
@@ -130,7 +136,7 @@ class Node:
         process = self.process
         assert process is not None, "not running"
         eventually(
-            lambda: process.poll() is not None or _READY[self.kind] in self.current_log(),
+            lambda: process.poll() is not None or self._ready_text() in self.current_log(),
             f"node {self.node_id} to start",
         )
         return process.poll() is None

@@ -41,7 +41,7 @@ AREAS = {
         interop/test_consumer_group_takeover.py interop/test_doctor.py interop/test_embedded_controller.py
         interop/test_group_takeover.py interop/test_metadata_takeover.py interop/test_round_trip.py
         interop/test_takeover.py interop/test_takeover_under_load.py interop/test_takeover_variants.py
-        interop/test_transaction_takeover.py
+        interop/test_transaction_takeover.py cluster/test_old_cluster.py
     """,
     "libraries": "clients install release/test_one_dependency.py smoke",
     "floors": "install/test_floors.py",
