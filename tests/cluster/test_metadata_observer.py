@@ -232,3 +232,15 @@ def test_a_leader_whose_connection_broke_is_tried_again_at_once(configured):
     tried = script.find(8, 1, outside)
     assert set(tried) <= set(outside)
     assert len(tried) <= 4, tried
+
+
+def test_a_named_leader_comes_before_stale_bootstrap_addresses_if_advertised_ones_work(script):
+    script.fetched(
+        [m.FetchResponseNodeEndpoint(node_id=7, host="a", port=1)],
+        current_leader=m.FetchResponseLeaderIdAndEpoch(leader_id=7, leader_epoch=0),
+    )
+    node = m.FetchResponseNodeEndpoint(node_id=8, host="new", port=1)
+    leader = m.FetchResponseLeaderIdAndEpoch(leader_id=8, leader_epoch=4)
+    assert (
+        script.fetched([node], error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER, current_leader=leader)[0] == "new"
+    )

@@ -1,12 +1,15 @@
 """Intact messages of formats 0 and 1 are named, and never repaired away."""
 
+import errno
 import struct
 import zlib
 from random import Random
+from unittest import mock
 
 import pytest
 
 from barnabas.base.errors import ApiError
+from barnabas.storage import old_formats
 from barnabas.storage.incoming_batches import take_batches
 from barnabas.storage.old_formats import old_messages_up_to, old_run_at
 from tests.cluster import requests
@@ -80,13 +83,46 @@ def test_corruption_just_before_old_messages_does_not_take_them_along(data):
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("start", [10, 20])
 def test_old_messages_below_the_log_start_offset_stop_nothing(data, start):
-    with serving(data) as (_, wire):
-        assert not requests.result(wire.ask(requests.delete_records(TOPIC, start), 2)).error_code
+    purge(data, start)
     store_old(data, range(10))
     (data / ".kafka_cleanshutdown").unlink()
     assert doctor(data)[0] == 0
     assert served(data) == list(range(start, 100))
     assert doctor(data)[0] == 0
+
+
+def purge(data, start):
+    with serving(data) as (_, wire):
+        assert not requests.result(wire.ask(requests.delete_records(TOPIC, start), 2)).error_code
+
+
+def test_deleted_old_messages_after_newer_ones_do_not_fail_a_recovery(data):
+    purge(data, 98)
+    store_old(data, range(93, 96))
+    (data / ".kafka_cleanshutdown").unlink()
+    assert served(data) == [98, 99]
+
+
+@pytest.mark.parametrize("offsets", [range(25), range(20, 25)])
+def test_a_wrong_log_start_offset_removes_no_live_record(data, offsets):
+    purge(data, 10)
+    store_old(data, offsets)
+    checkpoint = data / "log-start-offset-checkpoint"
+    checkpoint.write_text(checkpoint.read_text().replace("0 10", "0 50"))
+    assert "old-format" in [one["what"] for one in findings(data) if one["severity"] == "start"]
+    with serving(data):
+        pass
+    content = segment(data, 0).read_bytes()
+    assert all(b"old %03d" % one in content or b"value %03d" % one in content for one in range(10, 30))
+
+
+def test_a_full_disk_keeps_only_that_partition_offline_until_there_is_room(data):
+    purge(data, 10)
+    store_old(data, range(10))
+    with mock.patch.object(old_formats, "quarantine", side_effect=OSError(errno.ENOSPC, "full")):
+        assert served(data) is None
+    assert not [*data.glob("orders-0/*.deleted"), *data.glob("orders-0/*.quarantine")]
+    assert served(data) == list(range(10, 100))
 
 
 def test_a_follower_takes_what_precedes_an_old_message_and_then_names_its_format():

@@ -59,6 +59,7 @@ KEPT_STATIC = [
     r"listener\.security\.protocol\.map=",
     r"log\.cleaner\.threads=0",
     r"log\.(flush\.(scheduler\.)?interval|roll\.jitter)\.ms=-\d+",
+    r"log\.roll\.ms=(0|-\d+)",  # as with 1, each batch gets a segment
     r"process\.roles=controller",
     r"queued\.max\.request\.bytes=1",
 ]

@@ -48,8 +48,6 @@ def store(directory, resource, values):
         "log.retention.hours=0",
         "log.retention.minutes=0",
         "log.retention.ms=0",
-        "log.roll.ms=0",
-        "log.roll.ms=-1",
         "log.cleaner.dedupe.buffer.size=0",
         "log.cleaner.threads=2147483647",
         "connections.max.idle.ms=0",
@@ -86,6 +84,14 @@ def test_a_harmful_value_in_the_file_stops_startup(setting, tmp_path):
 def test_a_static_value_that_only_looks_harmful_is_accepted_without_a_warning(settings, caplog):
     load_settings(overrides=settings.split())
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    "settings", ["log.roll.ms=0", "log.cleaner.enable=false log.cleaner.dedupe.buffer.size=0"]
+)
+def test_a_static_value_that_kafka_refuses_but_that_works_here_gets_a_warning(settings, caplog):
+    load_settings(overrides=settings.split())
+    assert "check the configuration" in caplog.text
 
 
 def test_a_temporary_broker_starts_with_a_retention_of_zero_and_warns(tmp_path, caplog):
@@ -130,6 +136,17 @@ def test_a_stored_limit_that_admits_nobody_is_ignored_with_a_warning(name, value
         produce_and_fetch(wire, "topic")
         assert alter_broker(wire, resource, {"log.retention.ms": "100000"}) is None
         assert alter_broker(wire, resource, {name: None}) is None
+
+
+def test_a_listener_can_be_closed_dynamically_unless_it_is_the_last(tmp_path):
+    settings = (
+        "listeners=PLAINTEXT://127.0.0.1:0,OUTSIDE://127.0.0.1:0",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    )
+    for _ in range(2):
+        with ThreadedBroker(tmp_path, *settings) as broker, Wire(broker.port) as wire:
+            assert alter_broker(wire, "", {"listener.name.outside.max.connections": "0"}) is None
+            assert alter_broker(wire, "", {"listener.name.plaintext.max.connections": "0"})
 
 
 def test_a_stored_retention_of_zero_deletes_nothing(tmp_path, caplog):

@@ -173,7 +173,8 @@ class Quorum:
         awake = [one for one in trusted if one not in self._silent]
         found = [*awake]
         if leader is not None and self.epoch != self._reached_epoch:
-            found.append(leader)
+            can_reach_advertised = not self.configured and self._responded.intersection(self.voters.values())
+            found.insert(0 if can_reach_advertised else len(found), leader)
         if leader is not None or not awake or not is_patient:
             found += trusted
         if not awake:

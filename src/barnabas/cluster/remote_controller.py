@@ -35,6 +35,8 @@ from barnabas.protocol.api_keys import ApiKey
 
 _log = logging.getLogger(__name__)
 
+_CLIENT_ID_CHARS_MAX = 8000
+"""Fits a header even if each character was replaced while decoding."""
 _CREATE_TOPICS_VERSION = 7
 """Every KRaft controller has it."""
 
@@ -136,7 +138,9 @@ class RemoteController:
         if requester is None:
             self.quorum.send("requests", request, received)
         else:
-            header = frames.encode_request_header(key, version, 0, requester.client_id)
+            header = frames.encode_request_header(
+                key, version, 0, (requester.client_id or "")[:_CLIENT_ID_CHARS_MAX]
+            )
             self.quorum.send("requests", envelope_of(requester, header + request.encode(version)), received)
 
     def _warn(self, refusal: str) -> None:

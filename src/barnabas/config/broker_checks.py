@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import PARTITIONS_PER_REQUEST_MAX
 from barnabas.config import group_delays
-from barnabas.config.definitions import BROKER, BrokerConfigs, ConfigError, broker_definition
+from barnabas.config.definitions import BROKER, LISTENER_PREFIX, BrokerConfigs, ConfigError, broker_definition
 
 THREAD_COUNTS: Final = frozenset(
     {
@@ -51,6 +51,8 @@ _IDLE_MS_MIN: Final = 10
 _USABLE_ASSIGNMENT_INTERVAL_MS_MAX: Final = 300_000
 """A new member may wait this long for partitions. Up to here, the interval may exceed its own maximum."""
 
+_LISTENER_KEYS: Final = "listeners", "controller.listener.names"
+_CONNECTION_LIMITS: Final = "max.connections", "max.connection.creation.rate"
 _PER_IP: Final = "max.connections.per.ip"
 _OVERRIDES: Final = "max.connections.per.ip.overrides"
 
@@ -207,6 +209,8 @@ def _cleaner_buffer_problem(configs: BrokerConfigs, bytes_min: int) -> str | Non
 
 
 def _unusable_cleaner_buffer(configs: BrokerConfigs, _: str) -> str | None:
+    if not configs.value("log.cleaner.enable")[0]:
+        return None
     return _cleaner_buffer_problem(configs, _USABLE_CLEANER_BUFFER_BYTES_MIN)
 
 
@@ -258,14 +262,28 @@ def _late_assignments(configs: BrokerConfigs, name: str) -> str | None:
     return None
 
 
-def _no_connections(configs: BrokerConfigs, name: str) -> str | None:
+def _is_zero(configs: BrokerConfigs, name: str) -> bool:
     for _, values in configs.layers():  # `BrokerConfigs.value` does not take a listener's own key
         if name in values:
             with suppress(ConfigError):  # a malformed value leaves the next one in effect
-                if BROKER.parse("max.connections", values[name]) != 0:
-                    return None
-                return f"{name}=0 would let no client connect; for no limit, leave it unset"
-    return None
+                return BROKER.parse("max.connections", values[name]) == 0
+    return False
+
+
+def _has_open_listener(configs: BrokerConfigs) -> bool:
+    listeners, of_controllers = (str(configs.static.get(key, "")).lower() for key in _LISTENER_KEYS)
+    names = {one.partition("://")[0].strip() for one in listeners.split(",") if "://" in one}
+    return any(
+        not any(_is_zero(configs, f"{LISTENER_PREFIX}{name}.{limit}") for limit in _CONNECTION_LIMITS)
+        for name in names - {"controller", *map(str.strip, of_controllers.split(","))}
+    )
+
+
+def _no_connections(configs: BrokerConfigs, name: str) -> str | None:
+    """A listener's own 0 is a way to close it, as long as another one lets an operator undo that."""
+    if not _is_zero(configs, name) or (name.startswith(LISTENER_PREFIX) and _has_open_listener(configs)):
+        return None
+    return f"{name}=0 would let no client connect; for no limit, leave it unset"
 
 
 def _no_connections_per_ip(configs: BrokerConfigs, _: str) -> str | None:
@@ -310,7 +328,7 @@ _SHARE_SESSION_KEYS: Final = ("group.share.session.timeout.ms", "group.share.hea
 _STREAMS_SESSION_KEYS: Final = ("group.streams.session.timeout.ms", "group.streams.heartbeat.interval.ms")
 _CHECKS: Final = (
     _Check(_RETENTION_KEYS, _no_retention, is_harmful=True),
-    _Check(("log.roll.ms",), _no_roll_time, is_harmful=True),
+    _Check(("log.roll.ms",), _no_roll_time, is_harmful=False),
     _Check(_CLEANER_KEYS, _unusable_cleaner_buffer, is_harmful=True),
     _Check(("connections.max.idle.ms",), _no_idle_time, is_harmful=True),
     _Check(("offsets.topic.num.partitions",), _too_many_partitions, is_harmful=True),

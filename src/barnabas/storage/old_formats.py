@@ -5,7 +5,7 @@ those that are below the log start offset, and so deleted already, are taken out
 """
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from struct import Struct
 from typing import Final, NamedTuple
@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import HEADER_BYTES, LOG_OVERHEAD_BYTES
 from barnabas.storage.batch_scan import parse_head
+from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.quarantine import quarantine
 from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX
 from barnabas.storage.segment_files import DELETED_SUFFIX
@@ -78,6 +79,17 @@ def old_messages_up_to(read: Read, size: int, offset: int) -> Iterator[OldMessag
             return
 
 
+def begins_with_old(disk: Disk, path: str) -> bool:
+    """Whether a segment begins with an old message, as nearly all do that have any. Raises OSError."""
+    with closing(disk.open_readonly(path)) as file:
+        return old_message_at(file.read_at, 0, file.size()) is not None
+
+
+def confirmed_start(log_start: int, epochs: Sequence[EpochEntry]) -> int:
+    """Return the offset below which both the checkpoint and the leader epochs show records as deleted."""
+    return min([log_start, *(one.start_offset for one in epochs[:1])])
+
+
 def remove_deleted(disk: Disk, stem: str, base_offset: int, log_start: int) -> str | None:
     """Replace a segment's beginning, through its last old message below `log_start`, with an empty batch.
 
@@ -95,14 +107,19 @@ def remove_deleted(disk: Disk, stem: str, base_offset: int, log_start: int) -> s
             last = old if base_offset <= old.last_offset < log_start else last
         if last is None:
             return None
-        kept, mtime_ms = quarantine(disk, path, 0, last.end), disk.mtime_ms(path)
-        with closing(disk.open(temporary, create=True)) as target:
-            target.truncate(0)
-            written = target.write_at(0, [empty_batch(base_offset, last.last_offset, -1)])
-            for position in range(last.end, size, _PIECE_BYTES):
-                written += target.write_at(written, [source.read_at(position, _PIECE_BYTES)])
-            target.sync()
-    disk.set_mtime_ms(temporary, mtime_ms)  # the age of records without timestamps
+        try:
+            with closing(disk.open(temporary, create=True)) as target:
+                target.truncate(0)
+                written = target.write_at(0, [empty_batch(base_offset, last.last_offset, -1)])
+                for position in range(last.end, size, _PIECE_BYTES):
+                    written += target.write_at(written, [source.read_at(position, _PIECE_BYTES)])
+                target.sync()
+            kept = quarantine(disk, path, 0, last.end)
+        except OSError:
+            with suppress(OSError):
+                disk.unlink(temporary)
+            raise
+    disk.set_mtime_ms(temporary, disk.mtime_ms(path))  # the age of records without timestamps
     for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX):
         with suppress(FileNotFoundError):
             disk.unlink(stem + suffix)

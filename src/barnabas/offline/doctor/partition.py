@@ -57,7 +57,7 @@ from barnabas.storage.loading.verdict import (
     judge,
     lost_start,
 )
-from barnabas.storage.old_formats import OLD_FORMAT
+from barnabas.storage.old_formats import OLD_FORMAT, confirmed_start
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -278,7 +278,7 @@ class _Examination:
         )
         self._aborts = AbortsCheck()
         self._snapshots = sorted(files.snapshots)
-        self._epochs = read_epochs(disk, target.path)
+        self._epochs = self._stored_epochs = read_epochs(disk, target.path)
         if (incomplete_from := self._epochs_incomplete_from()) is not None:
             self._epochs = [one for one in self._epochs if one.start_offset < incomplete_from]
             self._epochs.append(EpochEntry(UNDEFINED_EPOCH, incomplete_from))
@@ -460,7 +460,7 @@ class _Examination:
         for scanned in scan.findings:
             if scanned.kind == OLD_FORMAT and scanned.gap is not None:
                 self._has_old_format = True
-                if scanned.gap.last_offset < self._evidence.log_start:
+                if scanned.gap.last_offset < confirmed_start(self._evidence.log_start, self._stored_epochs):
                     cause = "these records of an old message format are deleted, and startup quarantines them"
                     scanned = replace(scanned, severity=Severity.NOTE, cause=cause)
                 self._add_flaw(replace(scanned, gap=None))

@@ -4,8 +4,8 @@ If a partition is in two directories or uses message format 0 or 1, startup must
 clean shutdown marker, so that the previous broker can still use the directory. Formats are checked only if
 another broker used it last. The lock file records that, since neither broker otherwise reads it.
 
-Startup looks only at the entry at each log's start offset, which is usually its oldest. An old message
-elsewhere affects only its own partition, and `doctor` finds all of them.
+Startup looks only at logs that begin with an old message, and there at the entry at the log start offset.
+An old message elsewhere affects only its own partition, and `doctor` finds all of them.
 """
 
 import logging
@@ -17,7 +17,7 @@ from barnabas.storage.checkpoints.checkpoint_file import LOG_START_OFFSET_FILE, 
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.directory_loading import METADATA_PARTITION, LogManagerError
 from barnabas.storage.loading.segment_check import refuse_old_format
-from barnabas.storage.old_formats import old_messages_up_to
+from barnabas.storage.old_formats import begins_with_old, old_messages_up_to
 from barnabas.storage.partition_directory import parse_name, stray_name
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
@@ -89,7 +89,9 @@ def _check_format(disk: Disk, path: str, log_start: int) -> None:
     stems = (name.removesuffix(LOG_SUFFIX) for name in disk.list_dir(path) if name.endswith(LOG_SUFFIX))
     bases = [int(stem) for stem in stems if is_offset(stem)]
     for base in [base for base in bases if base <= log_start][-1:] or bases[:1]:
-        with closing(disk.open_readonly(f"{path}/{base:020d}{LOG_SUFFIX}")) as file:
+        if not begins_with_old(disk, segment := f"{path}/{base:020d}{LOG_SUFFIX}"):
+            continue
+        with closing(disk.open_readonly(segment)) as file:
             for old in old_messages_up_to(file.read_at, file.size(), log_start):
                 if old.last_offset >= log_start:
                     refuse_old_format(file, file.size(), old.position)

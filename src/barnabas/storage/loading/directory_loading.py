@@ -20,7 +20,12 @@ from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, OpenResult, Scan, repair_advice
 from barnabas.storage.loading.scans import LogScans, RecoveryProgress
-from barnabas.storage.loading.segment_check import ScanRequest, UnsupportedLogError, scan_segment
+from barnabas.storage.loading.segment_check import (
+    OldFormatError,
+    ScanRequest,
+    UnsupportedLogError,
+    scan_segment,
+)
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -257,6 +262,15 @@ class DirectoryLoading:
         opening = self._opening
         try:
             return log_opening.finish(scan)
+        except OldFormatError:
+            failed, disk = log_opening, self._directory.disk
+            if failed.has_met_old_format or not failed.evidence.log_start:
+                raise
+            config = self._opening.config_for(key.topic)
+            again = self._opening_of(key, failed.path, config, failed.evidence, disk.list_dir(failed.path))
+            again.has_met_old_format = True  # those messages may be deleted ones
+            again.prepare()
+            return self._open(key, again, partial(scan_segment, progress=self._keep_alive))
         except CorruptLogError as error:
             scanned_from = log_opening.to_scan[0].base_offset if log_opening.to_scan else 0
             if opening.only_copy is not None and opening.repairs:

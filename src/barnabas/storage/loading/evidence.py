@@ -76,7 +76,6 @@ class DirectoryEvidence(NamedTuple):
             acks_after_sync=config.flush_messages == 1,
             tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
-            is_foreign=self.is_foreign,
             has_outdated_notes=self.is_foreign and compacted,
         )
 

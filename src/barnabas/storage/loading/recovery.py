@@ -51,7 +51,7 @@ from barnabas.storage.log import HOLE, Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import SegmentNote
-from barnabas.storage.old_formats import remove_deleted
+from barnabas.storage.old_formats import begins_with_old, confirmed_start, remove_deleted
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -196,6 +196,7 @@ class OpeningLog:
         self._unapplied: tuple[LogSegment, SegmentScan] | None = None
         self._epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
         self._producers = ProducerStates(self._disk, path, producer_expiration_ms)
+        self.has_met_old_format = False  # in an earlier attempt
         self._truncated_bytes = 0
         self._checked_bytes = 0
 
@@ -217,7 +218,7 @@ class OpeningLog:
                 self._disk.make_dir(self.path)
             listed = self._listed = listed or []
             names = finish_swaps(self._disk, self.path, listed, self._discard)
-            if self.evidence.log_start and (self.evidence.is_foreign or log_notes.SUSPECT_FILE in names):
+            if self.evidence.log_start:
                 names = self._remove_deleted_old_messages(names)
             present = set(names)
             self._producers.found_snapshots(snapshots.offsets_in(names))
@@ -320,17 +321,39 @@ class OpeningLog:
 
     def _remove_deleted_old_messages(self, names: list[str]) -> list[str]:
         """Make the segments before the log start offset readable, and return the listing after that."""
-        start = self.evidence.log_start
-        for stem in filter(is_offset, (name.removesuffix(LOG_SUFFIX) for name in names)):
-            if int(stem) < start and (
-                kept := remove_deleted(self._disk, f"{self.path}/{stem}", int(stem), start)
-            ):
+        disk, has_reason = self._disk, self.has_met_old_format or log_notes.SUSPECT_FILE in names
+        stems = filter(is_offset, (name.removesuffix(LOG_SUFFIX) for name in names))
+        for stem in [one for one in stems if int(one) < self.evidence.log_start]:
+            if not (has_reason or begins_with_old(disk, f"{self.path}/{stem}{LOG_SUFFIX}")):
+                continue
+            start = self._confirmed_start()
+            try:
+                kept = remove_deleted(disk, f"{self.path}/{stem}", int(stem), start)
+            except OSError as error:
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                    raise
+                raise UnsupportedLogError(
+                    f"{self.path}/{stem}{LOG_SUFFIX} has deleted records of message format 0 or 1; free "
+                    "space for a copy of that segment, and restart"
+                ) from error
+            if kept:
                 log.info(
                     "%s: deleted records of message format 0 or 1, before offset %d, are moved to %s",
                     self.name, start, kept,
                 )  # fmt: skip
                 names = [one for one in names if one not in (stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX)]
         return names
+
+    def _confirmed_start(self) -> int:
+        """Return the log start offset as far as this directory's own files confirm it. Raises OSError."""
+        epochs = LeaderEpochs(f"{self.path}/{LEADER_EPOCH_FILE}")
+        try:
+            if self._expected_topic_id not in (None, read_topic_id(self._disk, self.path)):
+                return 0
+            epochs.load(self._disk)
+        except (CheckpointError, PartitionMetadataError):
+            return 0
+        return confirmed_start(self.evidence.log_start, epochs.entries)
 
     def _renew_note(self) -> None:
         """Repeat what only the last run's note says, because the next startup will not believe that one."""

@@ -55,6 +55,10 @@ class UnsupportedLogError(Exception):
     """The log has content that this broker cannot read and must not modify."""
 
 
+class OldFormatError(UnsupportedLogError):
+    """A segment has an intact message of format 0 or 1."""
+
+
 class ScanRequest(NamedTuple):
     """A segment to scan.
 
@@ -336,7 +340,7 @@ def _reader(file: DiskFile | None, size: int, progress: Callable[[int], None]) -
 def refuse_old_format(file: DiskFile, size: int, position: int) -> None:
     """Raise UnsupportedLogError if the bytes that are no valid batch are a valid message of format 0 or 1."""
     if old := old_message_at(file.read_at, position, size):
-        raise UnsupportedLogError(
+        raise OldFormatError(
             f"{file.path} holds message format {old.magic}; {OLD_FORMAT_REMEDY}. "
             "`barnabas doctor` lists all such partitions"
         )

@@ -39,8 +39,7 @@ class Evidence:
         was_deleting: a crash has left signs that the broker deleted the segments before the first one.
         expires: retention applies to it, or may.
         acks_after_sync: a record is acknowledged only once it is synced.
-        is_foreign: another broker has run last.
-        has_outdated_notes: that broker may have compacted it without writing notes.
+        has_outdated_notes: another broker has run last, and may have compacted it without writing notes.
     """
 
     clean: bool = False
@@ -62,7 +61,6 @@ class Evidence:
     expires: bool = True
     acks_after_sync: bool = False
     first_closed: int | None = None
-    is_foreign: bool = False
     has_outdated_notes: bool = False
     compacts: bool = False
 
