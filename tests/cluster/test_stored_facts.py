@@ -1,6 +1,7 @@
 """What a cluster that is years old has stored, and Apache Kafka 4.4 would not accept today."""
 
 import logging
+import struct
 
 import pytest
 
@@ -13,6 +14,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import StartError
 from harness.cluster import CLUSTER_ID
 from tests.cluster import requests
+from tests.cluster.simulator import Link
 from tests.cluster.stage import TOPIC, Stage
 
 TOPIC_RESOURCE = 2
@@ -178,3 +180,10 @@ def test_a_broker_offers_no_version_of_a_forwarded_request_that_its_controller_l
         ApiKey.UPDATE_FEATURES: 1,
         ApiKey.ALTER_PARTITION_REASSIGNMENTS: 0,
     }
+
+
+def test_a_client_id_that_cannot_be_encoded_again_does_not_stop_auto_creation(stage):
+    request = m.MetadataRequest(topics=[m.MetadataRequestMetadataRequestTopic(name="wanted")])
+    frame = struct.pack(">hhih", 3, 8, 1, 11_000) + b"\xff" * 11_000 + request.encode(8)
+    Link(stage.client, ("localhost", 1), id, id).send(len(frame).to_bytes(4) + frame)
+    stage.run_until(lambda: "wanted" in stage.image.topics)
