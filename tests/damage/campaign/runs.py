@@ -53,6 +53,7 @@ def take_backup(site, clients, ledger, chance):
     backup = Backup(folder, records_in(folder / PARTITION), start, end, len(clients.history))
     if chance.random() < 0.25:
         site.story.append(f"backup: {chance.choice(accidents.OF_BACKUPS)(folder / PARTITION, chance)}")
+    site.backdate(folder.rglob("*"))  # a plain copy's time decides the leader epoch after its restore
     ledger.protect(folder)
     site.start_all()
     return backup

@@ -181,11 +181,15 @@ class Site(ClusterSimulator):
         for node_id in list(self.brokers):
             self.stop(node_id)
 
+    def backdate(self, paths):
+        """Give the simulated time to the files that still have the real one."""
+        for path in paths:
+            self.disks[1].mtime_ms(str(path))
+
     def wait(self, duration_ms):
         """Stop every node, and let time pass."""
         self.stop_all()
-        for path in self.folder.glob("broker-*/data/**/*"):
-            self.disks[1].mtime_ms(str(path))
+        self.backdate(self.folder.glob("broker-*/data/**/*"))
         if not self.is_standalone:
             self.kill(CONTROLLER)
         self.clock.set_wall_ms(self.clock.wall_ms() + duration_ms)
