@@ -7,10 +7,11 @@ from random import Random
 import pytest
 
 from barnabas.storage.log_notes import SYNCED_FILE
+from tests.cluster import requests
 from tests.damage.campaign.accidents import move_back
 from tests.damage.campaign.clients import Clients
 from tests.damage.campaign.segments import records_in
-from tests.damage.campaign.site import PARTITION, Site
+from tests.damage.campaign.site import PARTITION, TOPIC, Site
 
 pytestmark = pytest.mark.extended
 
@@ -175,3 +176,31 @@ def test_remote_segments_are_served_if_a_kill_lost_the_start_of_their_leader_epo
     (scene.log / "leader-epoch-checkpoint").write_bytes(outdated)
     assert "in neither tier" not in scene.doctor(*_with_store(scene)).output
     assert scene.served() == records
+
+
+@pytest.mark.parametrize("features", [(), ("tiered",)])
+def test_a_purge_past_the_recovery_point_outlasts_the_loss_of_all_files(scene_of, features):
+    scene = scene_of(*features)
+    scene.site.settle()
+    scene.clients.write(2)
+    end = scene.served()[-1].offset + 1
+    scene.site.ask(1, requests.delete_records(TOPIC, end))
+    scene.site.kill(1)
+    shutil.rmtree(scene.log)
+    scene.log.mkdir()
+    url = ("--remote-url", scene.site.store.as_uri()) if features else ()
+    scene.doctor("--repair", "lossless")
+    assert scene.doctor("--repair", "drop-batches", "--copy-from", scene.copy, *url).exit_code == 0
+    assert scene.served() == []
+    assert scene.clients.produce()[0].offset == end
+
+
+def test_a_copy_that_has_only_deleted_records_is_not_said_to_be_taken(scene_of):
+    scene = scene_of()
+    scene.site.settle()
+    scene.clients.write(10)
+    scene.site.ask(1, requests.delete_records(TOPIC, scene.records[-1].offset + 2))
+    scene.site.stop(1)
+    shutil.rmtree(scene.log)
+    result = scene.doctor("--repair", "drop-batches", "--copy-from", scene.copy)
+    assert (result.exit_code, "taken from the copy" in result.output) == (0, False)

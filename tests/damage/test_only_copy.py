@@ -185,6 +185,54 @@ def test_a_purge_takes_effect_although_the_leader_dies_before_the_store_has_it(
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("end", [Site.kill, Site.stop])
+def test_a_follower_keeps_a_purge_that_it_has_confirmed(tiered_of, outage, monkeypatch, end):
+    tiered = tiered_of(replicas=(1, 2))
+    site, records, leader = tiered.site, tiered.served(), tiered.clients.leader()
+    outage()
+    tiered.purge(start := len(records) // 2)
+    end(site, follower := 3 - leader)
+    site.kill(leader)
+    monkeypatch.undo()
+    assert tiered.doctor(*tiered.url, node_id=follower).exit_code == 0
+    site.start(follower)
+    site.run_for(15_000)
+    site.settle()
+    site.run_until(lambda: tiered.uploaded()[0].offset > start - 20)
+    assert (tiered.served(), tiered.has_said(HIDDEN)) == (records[start:], False)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("has_copy", [False, True])
+def test_a_loss_just_after_a_kill_hides_no_upload(tiered, has_copy):
+    copy = tiered.copy()
+    tiered.write(30)
+    uploaded = tiered.uploaded()
+    tiered.site.kill(1)
+    shutil.rmtree(tiered.log)
+    if has_copy:
+        shutil.copytree(copy, tiered.log)
+    points = (tiered.site.data(1) / RECOVERY_POINT_FILE).read_text()
+    assert int(points.partition(f"{TOPIC} 0 ")[2].split()[0]) > uploaded[-1].offset
+    assert tiered.doctor().exit_code == 1
+    assert tiered.doctor(*DROP, *tiered.url).exit_code == 0
+    assert set(uploaded) <= set(tiered.served())
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("batches", range(11, 19))
+def test_an_uploaded_transaction_keeps_its_outcome_when_its_marker_is_lost(tiered_of, batches):
+    tiered = tiered_of("transactional")
+    tiered.write(batches)
+    committed = set(tiered.clients.consume(1, read_committed=True)) & set(tiered.uploaded())
+    tiered.site.stop(1)
+    shutil.rmtree(tiered.log)
+    assert tiered.doctor(*DROP, *tiered.url).exit_code == 0
+    tiered.site.settle()
+    assert set(tiered.clients.consume(1, read_committed=True)) == committed
+
+
+@pytest.mark.extended
 def test_a_purge_stays_in_effect_if_the_partition_is_lost_before_the_store_has_it(
     tiered, outage, monkeypatch
 ):

@@ -1,10 +1,14 @@
 """What Apache Kafka or an earlier release has done to a log, without writing today's notes."""
 
+import os
 import shutil
+from unittest import mock
 
 import pytest
 
+from barnabas.controller import node_records
 from barnabas.net import local_client
+from barnabas.storage.log_manager import LogManager
 from harness import kafka
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
@@ -40,6 +44,13 @@ def data(tmp_path):
 
 def take_from_backup(data, *options):
     return doctor(data, "--repair", "lossless", "--copy-from", data.parent / "backup/orders-0", *options)
+
+
+def run_as_another_broker(data):
+    """Leave what Apache Kafka does: a registration with a random incarnation id, and no lock file."""
+    with mock.patch.object(node_records, "new_incarnation_id", lambda *_, **__: os.urandom(16)):
+        served(data, NO_CLEANER)
+    (data / ".lock").unlink()
 
 
 def has_value(data, offset):
@@ -83,7 +94,7 @@ def test_keys_that_apache_kafka_has_compacted_away_are_not_missed_and_do_not_ret
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_offline", [False, True])
 def test_notes_prove_nothing_after_another_broker_has_run(data, caplog, is_offline):
-    (data / ".lock").unlink()  # as Apache Kafka does at shutdown
+    run_as_another_broker(data)
     move_segments(data / "orders-0", data.parent / "away", 30)
     if is_offline:
         segment(data, 90).unlink()
@@ -93,11 +104,27 @@ def test_notes_prove_nothing_after_another_broker_has_run(data, caplog, is_offli
     assert not has_value(data, 30)
 
 
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("accident", ["two starts fail early", "the lock file is deleted"])
+def test_notes_still_count_if_only_barnabas_has_run(data, caplog, accident):
+    move_segments(data / "orders-0", data.parent / "away", 30)
+    if accident == "the lock file is deleted":
+        (data / ".lock").unlink()
+    for _ in range(2 * (accident == "two starts fail early")):
+        with mock.patch.object(LogManager, "start", side_effect=KeyError), pytest.raises(KeyError):
+            served(data, NO_CLEANER)
+    assert "gone-segment" in doctor(data)[1]
+    served(data, NO_CLEANER)
+    assert "are gone" in caplog.text
+    assert take_from_backup(data)[0] == 0
+    assert len(served(data, NO_CLEANER)) == 200
+
+
 @pytest.mark.extended
 def test_missing_first_segments_come_back_only_on_trust_after_another_broker_has_run(data):
     move_segments(data / "orders-0", data.parent / "away", 0)
     assert served(data, NO_CLEANER)[0] == 30
-    (data / ".lock").unlink()
+    run_as_another_broker(data)
     served(data, NO_CLEANER)
     move_segments(data.parent / "away", data / "orders-0", 0)
     assert served(data, NO_CLEANER)[0] == 30
@@ -129,9 +156,10 @@ def test_a_purge_that_release_0_12_0_left_unfinished_is_finished(data, tmp_path,
 
 
 @pytest.mark.extended
-def test_purged_segments_of_a_compacted_log_that_are_put_back_are_quarantined(data):
+@pytest.mark.parametrize("start", [60, 190, 200])
+def test_purged_segments_of_a_compacted_log_that_are_put_back_are_quarantined(data, start):
     with serving(data, NO_CLEANER) as (_, wire):
-        assert not requests.result(wire.ask(requests.delete_records(TOPIC, 60), 2)).error_code
+        assert not requests.result(wire.ask(requests.delete_records(TOPIC, start), 2)).error_code
     shutil.copy(segment(data.parent / "backup", 30), data / "orders-0")
-    assert served(data, NO_CLEANER)[0] == 60
+    assert served(data, NO_CLEANER) == list(range(start, 200))
     assert len(list(data.glob("orders-0/*.quarantine"))) == 1

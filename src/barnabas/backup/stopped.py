@@ -16,7 +16,7 @@ from barnabas.offline.doctor.backup_mark import compare_mark, listed_files
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import OFFSET_FILES
 from barnabas.offline.doctor.findings import Severity
-from barnabas.storage.backup_marks import LAST_BACKUP_FILE
+from barnabas.storage.backup_marks import LAST_BACKUP_FILE, MARK_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
 from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.log_directory import LogDirectory
@@ -104,7 +104,10 @@ def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Dir
 def _require_whole(cluster: Cluster) -> None:
     """Raise BackupError unless these are all the directories of a standalone broker's last run."""
     for finding in cluster.findings:
-        raise BackupError(f"{finding.file}: {finding.cause}. If it is a controller, {CLUSTER_PROCEDURE}")
+        advice = f"If it is a controller, {CLUSTER_PROCEDURE}"
+        if os.path.exists(f"{cluster.metadata_root}/{MARK_FILE}"):
+            advice = "Use another backup, or see `barnabas doctor`"
+        raise BackupError(f"{finding.file}: {finding.cause}. {advice}")
     assert cluster.image is not None
     node_id = next(iter(cluster.properties.values())).node_id
     partitions = (one for topic in cluster.image.topics.values() for one in topic.partitions.values())

@@ -69,6 +69,8 @@ class Following:
         confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
+        reported_start: the log start offset that the leader's session has.
+        stored_start: of a tiered log, the log start offset to report while a newer one is being stored.
         leader_start: the leader's log start offset in its last response.
     """
 
@@ -87,6 +89,13 @@ class Following:
     failing_since_ms: int | None = None
     confirmed_gap: int = -1
     leader_start: int = -1
+    reported_start: int = -1
+    stored_start: int | None = None
+
+    @property
+    def start_to_report(self) -> int:
+        start = self.partition.log.log_start_offset
+        return start if self.stored_start is None else min(start, self.stored_start)
 
 
 class _DoubtfulGapError(Exception):
@@ -212,14 +221,14 @@ class ReplicaFetcher:
                 log.watch.add(self)  # a fetch would acknowledge unsynced records
                 self._sync_wait = self._call_later(_SYNC_CHECK_MS, self.changed)
                 return
-            one.requested = log.log_end_offset
+            one.requested, one.reported_start = log.log_end_offset, one.start_to_report
             named[key[0]].append(
                 m.FetchRequestFetchPartition(
                     partition=key[1],
                     current_leader_epoch=one.leader_epoch,
                     fetch_offset=one.requested,
                     last_fetched_epoch=log.leader_epochs.latest_epoch,
-                    log_start_offset=log.log_start_offset,
+                    log_start_offset=one.reported_start,
                     partition_max_bytes=self._partition_max_bytes,
                 )
             )
@@ -353,13 +362,27 @@ class ReplicaFetcher:
                 )
             self._count_bytes(partition, size_bytes)
             self._changed[one.key] = None
-        elif data.log_start_offset > log.log_start_offset:
-            self._changed[one.key] = None
         if partition.follow_watermarks(data.high_watermark, data.log_start_offset):
             self._replicas.bounds_moved(partition)
+        if log.remote and one.stored_start is None and log.log_start_offset > one.reported_start:
+            self._store_start(one, one.reported_start)
+        if one.start_to_report != one.reported_start:  # a purge waits for it
+            self._changed[one.key] = None
         one.lag = max(0, data.high_watermark - log.log_end_offset)
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
         one.has_fetched = True
+
+    def _store_start(self, one: Following, stored: int) -> None:
+        """Confirm a purge only once a crash cannot undo it, because the store may not have it yet."""
+        one.stored_start, start = stored, one.partition.log.log_start_offset
+
+        def done() -> None:
+            one.stored_start = None
+            self._changed[one.key] = None
+            if one.partition.log.log_start_offset > start:
+                self._store_start(one, start)
+
+        self._replicas.store_log_starts([one.partition], done)
 
     def _confirm_gap(self, one: Following, data: Any) -> Steps[None]:
         """Ask for a batch by the offset that it claims. If that is wrong, the leader returns another (R27).

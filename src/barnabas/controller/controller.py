@@ -176,7 +176,7 @@ class Controller:
         """
         self._loaded = self._log.load(self.image, bootstrap, is_standalone=self._node.is_broker)
 
-    def start(self, *, logs_are_clean: bool = True) -> MetadataDelta:
+    def start(self, *, logs_are_clean: bool = True, follows_own_run: bool = False) -> MetadataDelta:
         """Load the log if needed, become leader and register this node. Return all metadata as one delta.
 
         Subscribers are not called: the caller applies the returned delta itself.
@@ -184,6 +184,7 @@ class Controller:
         Args:
             logs_are_clean: every log directory has its clean shutdown marker. `doctor` removes that before it
                 truncates a log, so that the offsets are used again only in a new leader epoch.
+            follows_own_run: no other program has used the log directories since Barnabas last did.
 
         Raises:
             MetadataError: the log cannot be used; nothing was written.
@@ -204,7 +205,7 @@ class Controller:
             self._write(first_records(features, self._node), delta)
         for name in self.image.topics:
             self._collisions[collision_form(name)] = name
-        self._register(delta, was_clean)
+        self._register(delta, was_clean, follows_own_run)
         self._log.flush()  # one fsync is enough: none of these records was exposed yet
         return delta
 
@@ -212,12 +213,13 @@ class Controller:
         before = self.image.brokers.get(self._node.node_id)
         return before is not None and before.fenced
 
-    def _register(self, delta: MetadataDelta, was_clean: bool) -> None:
+    def _register(self, delta: MetadataDelta, was_clean: bool, follows_own_run: bool) -> None:
         records, self.broker_epoch = registration_records(
             self._node,
             metadata_version=self.image.metadata_version,
             next_offset=self._log.end_offset,
             entropy=self._entropy,
+            follows_own_run=follows_own_run,
         )
         records += election_records(
             self.image, self._node.node_id, was_clean=was_clean, log_dirs=self._node.log_dirs

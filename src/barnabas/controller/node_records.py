@@ -35,6 +35,7 @@ from barnabas.metadata.snapshot_records import (
     register_controller_record,
 )
 from barnabas.protocol import messages
+from barnabas.storage.loading.directory_check import new_incarnation_id
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +93,12 @@ def first_records(features: Sequence[VersionedRecord], node: NodeIdentity) -> li
 
 
 def registration_records(
-    node: NodeIdentity, *, metadata_version: int, next_offset: int, entropy: Entropy
+    node: NodeIdentity,
+    *,
+    metadata_version: int,
+    next_offset: int,
+    entropy: Entropy,
+    follows_own_run: bool = False,
 ) -> tuple[list[VersionedRecord], int]:
     """Return the records that register and unfence this node, and its broker epoch (-1 if not a broker).
 
@@ -115,7 +121,7 @@ def registration_records(
     registration = BrokerRegistration(
         broker_id=node.node_id,
         broker_epoch=broker_epoch,
-        incarnation_id=random_uuid(entropy),
+        incarnation_id=new_incarnation_id(entropy, follows_own_run=follows_own_run),
         endpoints=node.endpoints,
         features=SUPPORTED_FEATURES,
         rack=node.rack,

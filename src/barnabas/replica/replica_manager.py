@@ -273,7 +273,6 @@ class ReplicaManager:
                 continue
             results.append(DeleteRecordsResult(ErrorCode.NONE, partition.low_watermark()))
             moved.append((results[-1], partition, wanted))
-        directories = [partition.log.directory for _, partition, _ in moved]
 
         def persisted() -> None:
             waiting = []
@@ -288,10 +287,12 @@ class ReplicaManager:
             operation = DelayedDeleteRecords(deadline_ms, waiting, results, respond)
             self._deletions.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 
-        self.record_purge(
-            [partition for _, partition, _ in moved],
-            lambda: self.logs.when_log_starts_are_written(directories, persisted),
-        )
+        self.store_log_starts([partition for _, partition, _ in moved], persisted)
+
+    def store_log_starts(self, partitions: list[Partition], then: Callable[[], None]) -> None:
+        """Call back once a crash can no longer undo these purges, or their directory is offline."""
+        directories = [partition.log.directory for partition in partitions]
+        self.record_purge(partitions, lambda: self.logs.when_log_starts_are_written(directories, then))
 
     # Wakeups
 

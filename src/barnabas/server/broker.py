@@ -370,7 +370,8 @@ class Broker:
         before = controller.image.brokers.get(self._settings.node_id)
         online = (one.path for one in self._logs.directories if one.online)
         replayed = controller.start(
-            logs_are_clean=all(self._disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in online)
+            logs_are_clean=all(self._disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in online),
+            follows_own_run=not self._logs.foreign_roots,
         )
         self._logs.only_copy = OnlyCopy(
             last_run=before.broker_epoch if before else None,

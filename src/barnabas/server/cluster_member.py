@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.timeline import CHECK_INTERVAL_MS, LEAD_MS_MIN, Timeline
-from barnabas.base.uuids import random_uuid
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
 from barnabas.cluster.isr_source import ClusterIsrSource
@@ -42,6 +41,7 @@ from barnabas.server.component_configs import socket_buffer_bytes
 from barnabas.server.peer_security import PeerSecurity
 from barnabas.server.start_directories import StartDirectories
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
+from barnabas.storage.loading.directory_check import new_incarnation_id
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
@@ -159,7 +159,8 @@ class ClusterMember:
         has_all_records = self._admit(admission)
         epochs = {clean_marker_epoch(directory) for directory in logs.directories}
         before = observer.image.brokers.get(node.node_id)
-        self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
+        incarnation_id = new_incarnation_id(self._entropy, follows_own_run=not logs.foreign_roots)
+        self._incarnations = [incarnation_id, *([before.incarnation_id] if before else [])]
         may_tier = self._settings.boolean("remote.log.storage.system.enable") or any(
             tiered_topics(observer.image)
         )

@@ -98,7 +98,8 @@ class StartDirectories:
 
         self._duplicates = directory_check.find_twins(self._disk, roots, assigned, image.topic_name)
         known = image.brokers.get(self._settings.node_id)
-        self._logs.find_foreign_roots(known.broker_epoch if known else -1)
+        if known is None or not directory_check.is_own_run(known.incarnation_id):
+            self._logs.find_foreign_roots(known.broker_epoch if known else -1)
         if self._settings.is_clustered:
             directory_check.check_formats(self._disk, roots)
             return  # `cluster/admission.py` decides about missing data

@@ -140,6 +140,7 @@ class Tiering:
             store_chunk=lambda content, log_dir: CachedChunk(content, cache_dir or log_dir, page_cache),
             checkpoint_log_starts=self._services.logs.registry.checkpoints.when_log_starts_are_written,
             lower_recovery_point=self._services.logs.registry.lower_recovery_point,
+            checkpoint_recovery_points=self._services.logs.checkpoint_recovery_points,
             trusts_future_timestamps=self._services.logs.registry.config.trusts_future_timestamps,
         )
 

@@ -112,7 +112,7 @@ class LogManager:
         self._locks: dict[str, DiskFile] = {}
         self.cleaner: LogCleaner | None = None
         self.only_copy: OnlyCopy | None = None
-        self._foreign_roots: list[str] = []
+        self.foreign_roots: list[str] = []
         self._started = False
         self.was_clean = True
         self.recovery = RecoveryProgress()
@@ -282,12 +282,12 @@ class LogManager:
             only_copy=self.only_copy,
             repairs=self.registry.config.repairs,
             roots=[directory.path for directory in self.directories],
-            foreign_roots=self._foreign_roots,
+            foreign_roots=self.foreign_roots,
         )
 
     def find_foreign_roots(self, last_broker_epoch: int) -> None:
         """Note for `start` the locked directories whose lock file is not from this node's last run."""
-        self._foreign_roots = [
+        self.foreign_roots = [
             root for root, lock in self._locks.items() if not used_here_last([lock], last_broker_epoch)
         ]
 
@@ -333,7 +333,7 @@ class LogManager:
                 directory.failed(absence, f"checking {directory.path}")
         self.registry.deletions.run(now_ms)
         run: dict[str, Callable[[], Steps[None] | None]] = {
-            "recovery_points": self._checkpoint_recovery_points,
+            "recovery_points": self.checkpoint_recovery_points,
             "log_starts": self.registry.checkpoints.write_log_starts,
             "retention": self.retention.begin,
             "producers": self._expire_producers,
@@ -381,7 +381,7 @@ class LogManager:
                 known.report_if_removed(known.segments.active)
                 yield None
 
-    def _checkpoint_recovery_points(self) -> Steps[None]:
+    def checkpoint_recovery_points(self) -> Steps[None]:
         yield from self.registry.checkpoints.write_epochs()
         self.registry.checkpoints.write_recovery_points()
 

@@ -12,7 +12,7 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.disk import Buffer
 from barnabas.tiered.cache import CallLater, DownloadCache
 from barnabas.tiered.chunks import CachedChunk
-from barnabas.timing.steps import StepRunner
+from barnabas.timing.steps import StepRunner, Steps
 from barnabas.timing.token_bucket import Bucket
 
 
@@ -68,6 +68,7 @@ class TieredContext:
     store_chunk: Callable[[Buffer, str], CachedChunk]
     checkpoint_log_starts: Callable[[list[LogDirectory], Callable[[], None]], None]
     lower_recovery_point: Callable[[Log, int, Callable[[None], None]], None] = lambda _, __, then: then(None)
+    checkpoint_recovery_points: Callable[[], Steps[None]] | None = None
     trusts_future_timestamps: bool = True
     lookup_timeout_ms: int = 30_000
     counters: Counters = field(default_factory=Counters)

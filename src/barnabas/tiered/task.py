@@ -313,8 +313,9 @@ class PartitionTask:
         if offsets and not self._hidden:
             _log.warning(
                 "%s: offsets %d to %d are in the remote tier, but below the log start offset, and no purge "
-                "of them is recorded; they stay there until retention or a purge passes them. To serve them "
-                "again, stop the broker and run `barnabas doctor` with --repair lossless and --remote-url",
+                "of them is recorded; they stay there until retention or a purge passes them. If they were "
+                "purged, as under another broker, repeat that purge. To serve them again, stop the broker "
+                "and run `barnabas doctor` with --repair lossless and --remote-url",
                 self.log.name, offsets[0], offsets[-1],
             )  # fmt: skip
         self._hidden = offsets
@@ -346,6 +347,14 @@ class PartitionTask:
             self.replica.last_stable_offset_metadata().message_offset, log.recovery_point
         ):
             return False
+        checkpoint = self.context.checkpoint_recovery_points
+        if checkpoint and log.durability.checkpointed_point < following.base_offset:
+            # Startup must notice a lost or older directory without the store, or it would hide the upload.
+            # The upload does not wait for the write, because it may be what frees a full disk.
+            yield from checkpoint()
+            self._check()
+            if start != self.copied_end:
+                return True
         # If this fails, the next commit takes the sequence number, and the upload is deleted.
         self._must_claim = self._must_sweep = True
         offsets, manifest = range(start, following.base_offset), history.manifest

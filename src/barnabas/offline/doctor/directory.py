@@ -32,6 +32,7 @@ from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.letter_case import as_in_metadata
+from barnabas.storage.loading.directory_check import is_own_run
 from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_directory import LogDirectory
@@ -90,12 +91,12 @@ class RootReport:
     def start_is_wrong(self, key: TopicPartition, log: PartitionReport) -> bool:
         """Return whether the checkpointed log start offset is beyond any offset that the log ever reached.
 
-        If another checkpoint shows that the log reached it, it is right and the log has lost its end.
+        Only a log that has not lost its end can show that, because the other checkpoints lag after a crash.
         """
         others = (checkpoint_file.RECOVERY_POINT_FILE, checkpoint_file.HIGH_WATERMARK_FILE)
         reached = max(self.offsets.get(name, {}).get(key, 0) for name in others)
         start = self.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
-        return log.readable and start > max(log.log_end_offset, reached)
+        return log.segments > 0 and start > log.log_end_offset >= reached
 
 
 def examine_root(disk: Disk, root: str) -> RootReport:
@@ -145,7 +146,9 @@ def partitions_to_examine(
     """Yield the partitions to examine, and record findings for the other subdirectories."""
     last_run = read_last_run(LogDirectory(disk, report.path)) if cluster.metadata_root is None else LastRun()
     epoch = cluster.last_run(report.path)
-    is_own = cluster_in_lock_file(disk, report.path, last_run.broker_epoch if epoch is None else epoch)
+    noted = cluster_in_lock_file(disk, report.path, last_run.broker_epoch if epoch is None else epoch)
+    brokers = cluster.image.brokers.values() if cluster.image else ()
+    is_own = bool(noted) or any(is_own_run(one.incarnation_id) for one in brokers)
     of_root = report.evidence(disk, logs_move=len(cluster.properties) > 1)._replace(is_foreign=not is_own)
     is_untiered = is_own and not last_run.may_tier
     listed = listed_segments(listed_files(disk, report.path, cluster.metadata_root or report.path))
@@ -277,10 +280,8 @@ def compare_checkpoints(
             log = logs.get(key)
             if log is None:
                 _missing_log(report, path, key, offset, cluster)
-            elif log.readable:
-                wrong = _checkpoint_mismatch(name, key, offset, log, clean=report.clean and not live)
-                if wrong is not None and not live:
-                    report.findings.append(derived("checkpoint", path, wrong))
+            elif log.readable and not live and (wrong := _mismatch(report, name, key, log)):
+                report.findings.append(derived("checkpoint", path, wrong))
     points = report.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
     if report.clean and not live and points is not None:
         path = f"{report.path}/{checkpoint_file.RECOVERY_POINT_FILE}"
@@ -303,18 +304,15 @@ def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int
         report.findings.append(found if report.clean else replace(found, severity=Severity.NOTE))
 
 
-def _checkpoint_mismatch(
-    name: str, key: TopicPartition, offset: int, log: PartitionReport, *, clean: bool
-) -> str | None:
-    start, end = log.log_start_offset, log.log_end_offset
+def _mismatch(root: RootReport, name: str, key: TopicPartition, log: PartitionReport) -> str | None:
+    offset, end = root.offsets[name][key], log.log_end_offset
     if name == checkpoint_file.LOG_START_OFFSET_FILE:
-        fits = start <= offset <= end or (offset < start)
-        return None if fits else f"{key} starts at {offset}, but ends at {end}"
+        return f"{key} starts at {offset}, but ends at {end}" if root.start_is_wrong(key, log) else None
     if name == checkpoint_file.RECOVERY_POINT_FILE and offset > end:
         return None  # the log has a finding, and this is the evidence for it
     if not 0 <= offset <= end:
         return f"{key}: {offset}, the log ends at {end}"
-    if name == checkpoint_file.RECOVERY_POINT_FILE and clean and offset != end:
+    if name == checkpoint_file.RECOVERY_POINT_FILE and root.clean and offset != end:
         return f"{key}: {offset}, after a clean shutdown it must be the log end offset, {end}"
     return None
 

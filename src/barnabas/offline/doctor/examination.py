@@ -170,9 +170,7 @@ def examine_locked(
     found.partitions = [(target, known[_context(target)]) for target in targets]
     if found.cluster.image is not None and found.cluster.image.features:
         # The metadata replays without them.
-        for findings in [root.findings for root in found.roots] + [
-            one.findings for _, one in found.partitions
-        ]:
+        for findings in [root.findings for root in found.roots] + [r.findings for _, r in found.partitions]:
             findings[:] = [
                 replace(f, fix=Fix.SET_ASIDE) if f.kind == "metadata-snapshot" else f for f in findings
             ]
@@ -198,9 +196,9 @@ def _context(one: PartitionToExamine) -> object:
 def missing_logs(found: Examination, is_wanted: Callable[[str], bool] = bool) -> dict[str, int]:
     """Return the path of each missing log whose name is wanted, with its highest checkpointed offset."""
     findings = (one for root in found.roots for one in root.findings if one.kind == "missing-log")
-    return dict(
-        sorted((one.file, one.loss.records) for one in findings if is_wanted(os.path.basename(one.file)))
-    )
+    # After a move, the checkpoints of two directories can name a log.
+    by_name = {os.path.basename(one.file): one for one in sorted(findings, key=lambda one: one.loss.records)}
+    return dict(sorted((one.file, one.loss.records) for name, one in by_name.items() if is_wanted(name)))
 
 
 def note_tiers(found: Examination, partitions: Sequence[tuple[PartitionToExamine, PartitionReport]]) -> None:

@@ -59,6 +59,8 @@ class LostMarkers:
         self._names = sorted(names)
         self._producers = producers
         self._is_clean = is_clean
+        self.uploaded_end = 0  # each transaction that began before it has ended
+        self.uploaded_aborts: Collection[AbortedTransaction] = ()
         self._open_records: dict[int, int] = {}  # by producer id
         self._unproved: set[int] = set()  # producers whose open records span a loss with unknown aborts
         self._pending: dict[int, _Doubt] = {}
@@ -68,7 +70,8 @@ class LostMarkers:
     def _aborts(self) -> dict[int, AbortedTransaction]:
         """The entries of all transaction indexes, by the offset of their marker."""
         paths = (f"{self._path}/{name}" for name in self._names if name.endswith(TRANSACTION_INDEX_SUFFIX))
-        return {one.last_offset: one for path in paths for one in stored_aborts(self._disk, path)[0]}
+        stored = [one for path in paths for one in stored_aborts(self._disk, path)[0]]
+        return {one.last_offset: one for one in (*self.uploaded_aborts, *stored)}
 
     def batch(self, batch: GoodBatch) -> None:
         """Note a transactional batch."""
@@ -106,11 +109,15 @@ class LostMarkers:
             self._unproved.update(self._open_records)
         self._pending = {}
         for producer_id, records in self._open_records.items():
-            is_proved = producer_id not in self._unproved
+            is_proved = producer_id not in self._unproved or self._is_committed_upload(producer_id)
             commit_at = self._producers.committer(producer_id, leader_epoch) if is_proved else None
             self._pending[producer_id] = _Doubt(producer_id=producer_id, records=records, commit_at=commit_at)
         self._doubts[loss.first_offset] = list(self._pending.values())
         return tuple(markers)
+
+    def _is_committed_upload(self, producer_id: int) -> bool:
+        aborts = (one.last_offset for one in self.uploaded_aborts if one.producer_id == producer_id)
+        return max([self._producers.open_since(producer_id), *aborts]) < self.uploaded_end
 
     def resolve(self, finding: Finding) -> Finding:
         """Return a finding with its proved commit markers, and with the records that it may hide."""
@@ -140,7 +147,7 @@ class LostMarkers:
                     for entry in read_snapshot(self._disk, file_stem(self._path, offset) + snapshots.SUFFIX):
                         if entry.producer_id == doubt.producer_id:
                             return not 0 <= entry.txn_first_offset < loss.first_offset
-        return None
+        return True if doubt.until is None and self._is_committed_upload(doubt.producer_id) else None
 
     def _knows_all_aborts(self, loss: Loss) -> bool:
         """Whether the transaction indexes of the lost offsets are provably complete."""

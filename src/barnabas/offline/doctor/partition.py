@@ -41,6 +41,7 @@ from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.indexes.aborts_check import AbortsCheck
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
 from barnabas.storage.loading.directory_check import differs_in_one
 from barnabas.storage.loading.evidence import lost_segments, unsynced_snapshots, with_own_evidence
@@ -114,6 +115,7 @@ class PartitionToExamine:
         unsynced_from: without a clean shutdown, the offset from which startup rebuilds the derived files.
         keeps_start: it is a replica in a cluster; see `OpeningLog.keeps_start`.
         listed_segments: the base offsets of the segments with records that it had in a backup.
+        uploads: where they end, and the aborted transactions that overlap the last of them.
     """
 
     path: str
@@ -130,6 +132,7 @@ class PartitionToExamine:
     unsynced_from: int | None = None
     keeps_start: bool = False
     listed_segments: Sequence[int] = ()
+    uploads: tuple[int, Sequence[AbortedTransaction]] = 0, ()
 
     @property
     def name(self) -> str:
@@ -307,6 +310,7 @@ class _Examination:
         notes = [] if self._evidence.has_outdated_notes else log_notes.read_segments(disk, target.path)
         self._gone = gone_segments(notes, sizes, files.names)
         self._markers = LostMarkers(disk, target.path, names, self._producers, is_clean=self._evidence.clean)
+        self._markers.uploaded_end, self._markers.uploaded_aborts = target.uploads
         self._hidden_by_cut = self._hole_end = 0
         self._ends: list[SegmentEnd] = []
         self._ends_corrupt = False  # the last segment read does, which a finding covers
@@ -346,10 +350,8 @@ class _Examination:
         if base != self._next_offset and base >= self._hole_end:
             self._between_segments(path, base)
         known_findings, contiguous, due = len(report.findings), True, base
-        is_finished, index_paths = (
-            target.clean and not target.live,
-            (stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX),
-        )
+        is_finished = target.clean and not target.live
+        index_paths = stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX
         indexes = IndexCheck(self._disk, index_paths, base, is_trimmed=is_finished)
         place = SegmentPlace(
             path=path, base_offset=base, limit=limit, gaps=target.compacted, synced_to=self._synced_to(),

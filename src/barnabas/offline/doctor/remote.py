@@ -19,7 +19,7 @@ from barnabas.offline.doctor.findings import (
     lost,
     note,
 )
-from barnabas.offline.doctor.losses import Partition
+from barnabas.offline.doctor.losses import Partition, losses_of
 from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.leader_epochs import EpochEntry, LeaderEpochs
@@ -85,8 +85,7 @@ def compare_tier(found: Examination, target: PartitionToExamine, report: Partiti
         return None
     start = _served_from(target, report)
     try:
-        if not target.keeps_start:
-            _extend_lost_end(objects, report)
+        _apply_uploads(objects, target, report)
         history = history_of(objects, report)
     except CorruptObjectError as error:
         report.add(_corruption(objects.prefix, error, start, report.log_start_offset))
@@ -99,7 +98,7 @@ def compare_tier(found: Examination, target: PartitionToExamine, report: Partiti
     if hidden := report.hidden:
         cause = (
             f"offsets {hidden[0]} to {hidden[-1]} are in the remote tier, but below the log start offset "
-            f"{start}, and no purge is recorded; --repair lossless serves them again"
+            f"{start}, and no purge is recorded; a repair serves them again, so repeat any purge first"
         )
         report.add(damage("hidden-records", report.path, cause, Fix.REBUILD))
     compare_start(history, report, _served_from(target, report))
@@ -113,12 +112,19 @@ def _served_from(target: PartitionToExamine, report: PartitionReport) -> int:
     return report.evidence.deleted_to if report.evidence else target.log_start_offset
 
 
-def _extend_lost_end(objects: PartitionObjects, report: PartitionReport) -> None:
-    """Let a lost end cover all uploads, because after a crash the checkpoints can lag behind them."""
-    for number, one in enumerate(report.findings):
-        if one.severity is Severity.DAMAGE and one.loss.last_offset >= report.log_end_offset:
-            end = max(one.loss.offsets.stop, history_of(objects, report, NO_END).uploaded_end)
-            report.findings[number] = replace(one, loss=one.loss.over(range(one.loss.first_offset, end)))
+def _apply_uploads(objects: PartitionObjects, target: PartitionToExamine, report: PartitionReport) -> None:
+    """Examine a log again if its uploads show how far it reached, or how its transactions ended."""
+    history, losses = history_of(objects, report, NO_END), [one.loss for one in losses_of(report)]
+    end, evidence = history.uploaded_end, report.evidence
+    hides_records = any(one.hidden_records for one in losses)
+    if evidence and not target.keeps_start and end > max(evidence.known_end or 0, report.log_end_offset):
+        target = replace(target, evidence=replace(evidence, known_end=end))
+    elif history.segments and hides_records and all(one.first_offset >= end for one in losses):
+        target = replace(target, uploads=(end, objects.index(history.segments[-1]).aborted))
+    else:
+        return
+    again = examine_partition(OsDisk(), target)
+    report.findings, report.evidence, report.verdict = again.findings, again.evidence, again.verdict
 
 
 def objects_of(

@@ -148,7 +148,7 @@ def repair(
         names = list(filter(scope.has, names + [os.path.basename(path) for path in missing_logs(found)]))
         if found.store and names and (mode == "drop-batches" or restored or older):
             # What is left to drop, and which transactions that cuts, shows only once the remote part is back.
-            replace(run, mode="lossless", scope=Scope(partitions=names)).repair_logs({})
+            replace(run, mode="lossless", scope=Scope(partitions=names), is_first=True).repair_logs({})
         run.copies, run.trusts_copies, run.older, run.restored = copies or {}, trusts_copies, older, restored
         run.repair_logs(batches or {})
     except (CannotRepairError, OSError, StoreError) as error:
@@ -205,6 +205,7 @@ class _Repair:
     trusts_copies: bool = False
     older: Collection[str] = ()
     restored: str | None = None
+    is_first: bool = False
     done: Repaired = field(default_factory=Repaired)
     disk: Disk = field(default_factory=OsDisk)
     changed: set[str] = field(default_factory=set)
@@ -302,7 +303,7 @@ class _Repair:
             )  # fmt: skip
         for source in sources:
             self.changed.add(target.path)  # it has changed the findings
-            for text in source.declined():
+            for text in () if self.is_first else source.declined():  # the next pass may take them
                 self.done.record(source.name, text)
         return plan
 
@@ -341,7 +342,7 @@ class _Repair:
                 _mark_rebuild(disk, target, report)
         for plan in filter(_is_changed, plans):
             reset_cleaner(disk, root, plan.target)
-        _write_recovery_points(disk, root, points)
+        checkpoint_file.write_offsets(disk, f"{root.path}/{RECOVERY_POINT_FILE}", points)
         _remove_clean_marker(disk, root)
         for plan in plans:
             self._apply(root, plan, points, backup)
@@ -366,7 +367,7 @@ class _Repair:
         if plan.known_end is not None:
             if key in points:
                 points[key] = min(points[key], plan.known_end)
-                _write_recovery_points(disk, root, points)
+                checkpoint_file.write_offsets(disk, f"{root.path}/{RECOVERY_POINT_FILE}", points)
             done.record(target.path, f"ends at offset {plan.known_end}; later offsets will be used again")
         if plan.log_start is not None and target.topic != METADATA_TOPIC:
             set_offset(disk, root, LOG_START_OFFSET_FILE, target, plan.log_start)
@@ -484,10 +485,6 @@ def _checkpointed_logs(root: RootReport, partitions: Partitions) -> dict[TopicPa
         for target, report in partitions
         if target.path == f"{root.path}/{target.name}" and target.topic != METADATA_TOPIC
     }
-
-
-def _write_recovery_points(disk: Disk, root: RootReport, points: dict[TopicPartition, int]) -> None:
-    checkpoint_file.write_offsets(disk, f"{root.path}/{RECOVERY_POINT_FILE}", points)
 
 
 def _remove_clean_marker(disk: Disk, root: RootReport) -> None:
@@ -640,7 +637,7 @@ def _write_checkpoints(
         }
         for key, log in logs.items():
             is_damaged = log.verdict is not None and log.verdict.state is State.DAMAGED
-            if log.readable and not is_damaged and not is_points:
+            if log.readable and not is_damaged and name not in (RECOVERY_POINT_FILE, LOG_START_OFFSET_FILE):
                 if key in offsets:
                     offsets[key] = min(max(offsets[key], 0), log.log_end_offset)
                 elif known is None and name == checkpoint_file.HIGH_WATERMARK_FILE:

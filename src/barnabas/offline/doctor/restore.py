@@ -95,7 +95,9 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
         set_offset(disk, root, checkpoint_file.RECOVERY_POINT_FILE, target, max(ends))
         disk.rename(incoming.path, path)
         disk.sync_dir(root.path)
-        done.record(path, f"restored from {copy}, with offsets {start} to {report.written_end_offset - 1}")
+        last = report.written_end_offset - 1
+        kept = f"offsets {start} to {last}" if start <= last else "no records"
+        done.record(path, f"restored from {copy}, with {kept}")
     with suppress(OSError):  # `changing` has reported it
         file_calls.give_to_directory_owners(path, since_s=0)  # the copies keep their old times
     examine_again(found, jobs=1, changed=[path])

@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
-from itertools import chain, pairwise
+from itertools import chain, islice, pairwise
 
 from barnabas.offline.doctor.batches import records_in
 from barnabas.offline.doctor.examination import Examination
@@ -75,8 +75,9 @@ def ask_sources(  # noqa: PLR0917 - the last two belong together
         CannotRepairError, OSError, StoreError: a source cannot be read.
     """
     target, report = partition
-    for first in segments_in(disk, copy)[:1] if copy and not report.segments else ():
-        _lose_only_from(report, min(base_offset_of(first), target.log_start_offset))
+    if copy and not report.segments:  # from the copy's batch that has the log start offset
+        kept = records_in(disk, segments_in(disk, copy), range(start := target.log_start_offset, NO_END))
+        _lose_only_from(report, min([start, *(header.base_offset for header, _ in islice(kept, 1))]))
     with downloaded_losses(disk, found, target, report) as remote:
         staged |= stage_lost(disk, found, target, report, copy, remote=remote)
         sources = [
@@ -282,6 +283,8 @@ class NamedCopy:
         if self._is_remote:
             way_out = "To give them up, use --repair drop-batches --partition "
             way_out += f"{self._target.name} without --remote-url, and with {offsets_options(self._report)}"
+        if self._is_remote and offsets.stop > self._report.log_end_offset:
+            way_out = f"To serve them, move its directory away, and repair it with --remote-url. {way_out}"
         return f"{self.name}: {self._why_not(offsets)}. {way_out}"
 
     def _why_not(self, offsets: range) -> str:

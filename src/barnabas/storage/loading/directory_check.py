@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 
 from barnabas.base.entropy import Entropy
+from barnabas.base.uuids import random_uuid
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.directory_loading import METADATA_PARTITION, LogManagerError
 from barnabas.storage.loading.segment_check import refuse_old_format
@@ -24,6 +25,7 @@ from barnabas.system.disk import Disk, DiskFile
 
 _log = logging.getLogger(__name__)
 
+_OWN_RUN = b"barnab"
 _USE = "barnabas, broker epoch "
 _CLUSTER = "cluster "
 _USE_BYTES_MAX = 400
@@ -112,6 +114,17 @@ def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
         return all(lock.read_at(0, len(expected)) == expected for lock in locks)
     except OSError:
         return False
+
+
+def new_incarnation_id(entropy: Entropy, *, follows_own_run: bool) -> bytes:
+    """Return an id for a registration. It shows `is_own_run` even if the run never writes its lock files."""
+    made = random_uuid(entropy)
+    return _OWN_RUN + made[len(_OWN_RUN) :] if follows_own_run else made
+
+
+def is_own_run(incarnation_id: bytes) -> bool:
+    """Whether Barnabas made a registration, on directories that no other program had used before it."""
+    return incarnation_id.startswith(_OWN_RUN)
 
 
 def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> None:

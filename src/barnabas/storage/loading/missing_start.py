@@ -76,10 +76,11 @@ def sort_early_segments(
             start = early.pop()[0]
         return EarlySegments(max(start, stored.start), [base for base, _ in early])
     # Each startup notes the segments that it finds.
-    was_absent_to = min((one.base_offset for one in log_notes.read_segments(disk, path)), default=0)
+    found = [one.base_offset for one in log_notes.read_segments(disk, path)]
+    was_absent_to = min(found, default=0)
     # A shutdown finishes all deletions, but up to release 0.12.0 not those that waited for a compaction.
     # So a log that is being compacted drops the notes of its deleted segments at shutdown instead.
-    if evidence.clean and not evidence.tiered and not evidence.compacts:
+    if evidence.clean and not evidence.tiered and not (evidence.compacts and found):
         was_absent_to = max(was_absent_to, evidence.kept_start or 0)
     return EarlySegments(start, [base for base, end in early if end <= was_absent_to])
 

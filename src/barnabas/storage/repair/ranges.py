@@ -44,7 +44,9 @@ log = logging.getLogger(__name__)
 STAGED_SUFFIX = ".repair" + DELETED_SUFFIX
 NO_ROOM = "no room"
 NO_COMMAND = 'another copy may have records that this one has lost; see "A damaged replica" in the manual'
-IN_REMOTE_TIER = 'the remote tier may have them; see "A damaged replica" in the manual'
+IN_REMOTE_TIER = (
+    'the remote tier may have them; see "A damaged replica" and "A tiered partition" in the manual'
+)
 _KEPT_BYTES_MAX = 64 * 1024 * 1024
 """Bad bytes that have a verified replacement are kept only while a partition's quarantine is smaller."""
 
