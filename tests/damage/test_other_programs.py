@@ -48,7 +48,7 @@ def take_from_backup(data, *options):
 
 def run_as_another_broker(data):
     """Leave what Apache Kafka does: a registration with a random incarnation id, and no lock file."""
-    with mock.patch.object(node_records, "new_incarnation_id", lambda *_, **__: os.urandom(16)):
+    with mock.patch.object(node_records, "new_incarnation_id", return_value=os.urandom(16)):
         served(data, NO_CLEANER)
     (data / ".lock").unlink()
 
