@@ -435,10 +435,8 @@ def _drop_invalid_log_starts(disk: Disk, root: RootReport, mine: Partitions, don
     logs = _checkpointed_logs(root, mine)
     wrong = {key for key, report in logs.items() if key in starts and root.start_is_wrong(key, report)}
     if wrong:
-        right = {key: offset for key, offset in starts.items() if key not in wrong}
-        path = f"{root.path}/{LOG_START_OFFSET_FILE}"
-        checkpoint_file.write_offsets(disk, path, right)
-        root.offsets[LOG_START_OFFSET_FILE] = right
+        right = root.offsets[LOG_START_OFFSET_FILE] = {key: starts[key] for key in starts if key not in wrong}
+        checkpoint_file.write_offsets(disk, path := f"{root.path}/{LOG_START_OFFSET_FILE}", right)
         done.record(path, "rewritten without log start offsets past the log end")
 
 
@@ -470,9 +468,7 @@ def _recovery_points(root: RootReport, mine: Partitions) -> dict[TopicPartition,
             )
         if root.clean or key not in points:
             points[key] = max(points.get(key, 0), report.written_end_offset)
-        if not report.has_remote_tier:
-            continue
-        for one in report.findings:
+        for one in report.findings if report.has_remote_tier else ():
             # The remote tier may put back only a part of a lost end, and the rest must still show as lost.
             if one.severity is Severity.DAMAGE and one.loss.last_offset >= report.log_end_offset:
                 points[key] = max(points[key], one.loss.last_offset + 1)

@@ -56,6 +56,11 @@ _COMPACTED = (
 _TOO_LARGE = f"a segment holds only {SEGMENT_BYTES_MAX} bytes; copy the segments' files by hand instead"
 _PART = "it has only some of them; --repair drop-batches takes those, and gives up the others"
 _TRANSACTIONS = "it has only some of them, and the others may decide whether their transactions committed"
+_MOVE_AWAY = "To serve them, move its directory away, and repair it with --remote-url. "
+_WITHOUT_COPY = (
+    "To give up the copy's records, repeat this command without --copy-from; "
+    "for a standalone broker, --restore puts the whole copy in the partition's place"
+)
 _CUT = "the log would be cut before them"
 
 
@@ -276,15 +281,13 @@ class NamedCopy:
     def objection(self, offsets: range) -> str | None:
         if next(records_in(self._disk, self._segments, offsets), None) is None:
             return None
-        way_out = (
-            "To give up the copy's records, repeat this command without --copy-from; "
-            "for a standalone broker, --restore puts the whole copy in the partition's place"
-        )
-        if self._is_remote:
-            way_out = "To give them up, use --repair drop-batches --partition "
-            way_out += f"{self._target.name} without --remote-url, and with {offsets_options(self._report)}"
-        if self._is_remote and offsets.stop > self._report.log_end_offset:
-            way_out = f"To serve them, move its directory away, and repair it with --remote-url. {way_out}"
+        name, way_out = self._target.name, _WITHOUT_COPY
+        if self._is_remote and not self._target.path.endswith(f"/{name}"):  # a copy that --restore tries
+            way_out = "Use a newer copy, or repair the partition without one"
+        elif self._is_remote:
+            way_out = _MOVE_AWAY * (offsets.stop > self._report.log_end_offset)
+            way_out += f"To give them up, use --repair drop-batches --partition {name} without --remote-url, "
+            way_out += f"and with {offsets_options(self._report)}"
         return f"{self.name}: {self._why_not(offsets)}. {way_out}"
 
     def _why_not(self, offsets: range) -> str:
