@@ -82,7 +82,7 @@ class Commands:
         if result.exit_code == REFUSED or not {"--repair", "--restore"}.intersection(options):
             assert digests(log) == files, "a check or a refusal has changed the log"
         elif backup is not None:
-            claim = re.search(r"restored from .* with offsets (\d+) to (-?\d+)", text)
+            claim = re.search(r"restored from .* offsets? (\d+) (?:to|past its end at) (-?\d+)", text)
             assert int(claim[2]) + 1 == backup.end, f"the backup ended at {backup.end}: {claim[0]}"
             kept = set().union(*map(records_in, site.data(1).glob(f"{PARTITION}.*-stray")))
             assert before <= kept, "the replaced log is not kept"

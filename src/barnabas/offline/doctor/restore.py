@@ -96,8 +96,8 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
         disk.rename(incoming.path, path)
         disk.sync_dir(root.path)
         last = report.written_end_offset - 1
-        first = start if start <= last else report.log_start_offset  # a purge has passed all of them
-        done.record(path, f"restored from {copy}, with offsets {first} to {last}")
+        kept = f"offsets {start} to" if start <= last else f"the log start offset {start} past its end at"
+        done.record(path, f"restored from {copy}, with {kept} {last}")
     with suppress(OSError):  # `changing` has reported it
         file_calls.give_to_directory_owners(path, since_s=0)  # the copies keep their old times
     examine_again(found, jobs=1, changed=[path])
