@@ -333,7 +333,7 @@ class LogManager:
                 directory.failed(absence, f"checking {directory.path}")
         self.registry.deletions.run(now_ms)
         run: dict[str, Callable[[], Steps[None] | None]] = {
-            "recovery_points": self._checkpoint_recovery_points,
+            "recovery_points": self.checkpoint_recovery_points,
             "log_starts": self.registry.checkpoints.write_log_starts,
             "retention": self.retention.begin,
             "producers": self._expire_producers,
@@ -381,7 +381,7 @@ class LogManager:
                 known.report_if_removed(known.segments.active)
                 yield None
 
-    def _checkpoint_recovery_points(self) -> Steps[None]:
+    def checkpoint_recovery_points(self) -> Steps[None]:
         yield from self.registry.checkpoints.write_epochs()
         self.registry.checkpoints.write_recovery_points()
 
