@@ -116,13 +116,14 @@ def test_a_wrong_log_start_offset_removes_no_live_record(data, offsets):
     assert all(b"old %03d" % one in content or b"value %03d" % one in content for one in range(10, 30))
 
 
-def test_a_full_disk_keeps_only_that_partition_offline_until_there_is_room(data):
+def test_a_full_disk_keeps_only_that_partition_offline_until_there_is_room(data, caplog):
     purge(data, 10)
     store_old(data, range(10))
     with mock.patch.object(old_formats, "quarantine", side_effect=OSError(errno.ENOSPC, "full")):
         assert served(data) is None
     assert not [*data.glob("orders-0/*.deleted"), *data.glob("orders-0/*.quarantine")]
     assert served(data) == list(range(10, 100))
+    assert "lacks an index" not in caplog.text
 
 
 def test_a_follower_takes_what_precedes_an_old_message_and_then_names_its_format():

@@ -197,6 +197,7 @@ class OpeningLog:
         self._epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
         self._producers = ProducerStates(self._disk, path, producer_expiration_ms)
         self.has_met_old_format = False  # in an earlier attempt
+        self._is_rewritten = False
         self._truncated_bytes = 0
         self._checked_bytes = 0
 
@@ -341,6 +342,7 @@ class OpeningLog:
                     "%s: deleted records of message format 0 or 1, before offset %d, are moved to %s",
                     self.name, start, kept,
                 )  # fmt: skip
+                self._is_rewritten = True
                 names = [one for one in names if one not in (stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX)]
         return names
 
@@ -446,7 +448,7 @@ class OpeningLog:
         if segments and not evidence.clean:
             synced -= len(self._segments.from_floor(evidence.scan_from))
         has_epochs = not self.has_lowered_start and self._load_epochs(names)
-        is_suspect = not has_epochs or log_notes.SUSPECT_FILE in names
+        is_suspect = not has_epochs or self._is_rewritten or log_notes.SUSPECT_FILE in names
         below = len(segments) - len(self._segments.from_floor(self.sound_below)) if has_epochs else 0
         trusted = self._trust.count(
             segments, min(synced, below) if is_suspect else synced, self._epochs, evidence
