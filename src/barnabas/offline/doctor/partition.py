@@ -380,7 +380,10 @@ class _Examination:
         for found in index_findings(self._disk, index_paths, indexes):
             # Not even a shutdown syncs the names of an empty log's files.
             is_new = not size and not base and not self._disk.exists(found.file)
-            self._add_derived([found], is_unsynced=is_scanned or is_new)
+            is_swapping = not target.clean and self._disk.exists(
+                found.file + SWAP_SUFFIX
+            )  # startup ends that
+            self._add_derived([found], is_unsynced=is_scanned or is_new or is_swapping)
         of_aborts = abort_findings(
             self._disk, stem + TRANSACTION_INDEX_SUFFIX, self._aborts.end_segment(),
             is_exact=self._producers.is_certain, may_lack=not is_closed, may_keep=target.compacted,
