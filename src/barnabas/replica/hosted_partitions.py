@@ -293,6 +293,11 @@ class HostedPartitions:
             self._report_opened(self._open_next(topic_id))
             yield None
 
+    def open_if_waiting(self, topic_id: bytes, number: int) -> None:
+        """Open one queued partition at once."""
+        if number in self.waiting(topic_id):
+            self._report_opened(self._open_queued(topic_id, number))
+
     def load(self) -> None:
         """Open every partition assigned to this broker, at startup, once the logs are loaded.
 
@@ -376,7 +381,9 @@ class HostedPartitions:
             self._is_opening = False
 
     def _open_next(self, topic_id: bytes) -> list[tuple[bytes, int]]:
-        number = next(iter(self._waiting[topic_id]))
+        return self._open_queued(topic_id, next(iter(self._waiting[topic_id])))
+
+    def _open_queued(self, topic_id: bytes, number: int) -> list[tuple[bytes, int]]:
         self._stop_waiting(topic_id, number)
         topic = self._image.topics_by_id.get(topic_id)
         if topic is None or number not in topic.partitions:

@@ -384,6 +384,9 @@ class CoordinatorRuntime(Generic[ShardT]):
     def _active(self, number: int) -> HostedShard[ShardT]:
         if self.is_stopped:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+        if number not in self._hosted:
+            # FindCoordinator goes by the metadata, and librdkafka does not always retry NOT_COORDINATOR.
+            self._replicas.partitions.open_if_waiting(self._topic_id, number)
         hosted = self._hosted_at(number)
         if hosted.state is _INITIAL:
             # Most partitions are small, so try to load this one now instead of failing the request.
