@@ -263,11 +263,9 @@ class DirectoryLoading:
         try:
             return log_opening.finish(scan)
         except OldFormatError:
-            failed, disk = log_opening, self._directory.disk
-            if failed.has_met_old_format or not failed.evidence.log_start:
+            if log_opening.has_met_old_format or not log_opening.evidence.log_start:
                 raise
-            config = self._opening.config_for(key.topic)
-            again = self._opening_of(key, failed.path, config, failed.evidence, disk.list_dir(failed.path))
+            again = self._another_attempt(key, log_opening)
             again.has_met_old_format = True  # those messages may be deleted ones
             again.prepare()
             return self._open(key, again, partial(scan_segment, progress=self._keep_alive))
@@ -281,6 +279,10 @@ class DirectoryLoading:
                 condition.state, condition.evidence = State.CLOSED, log_opening.evidence
                 condition.scanned_from = scanned_from
             raise
+
+    def _another_attempt(self, key: TopicPartition, failed: OpeningLog) -> OpeningLog:
+        config, names = self._opening.config_for(key.topic), self._directory.disk.list_dir(failed.path)
+        return self._opening_of(key, failed.path, config, failed.evidence, names)
 
     def _repair(
         self, key: TopicPartition, failed: OpeningLog, scanned_from: int, error: CorruptLogError
@@ -301,7 +303,7 @@ class DirectoryLoading:
             raise CorruptLogError(f"{error.reason}; not repaired: {left[0]}", advice) from error
         if not attempt.repaired:
             raise error
-        again = self._opening_of(key, failed.path, config, failed.evidence, disk.list_dir(failed.path))
+        again = self._another_attempt(key, failed)
         again.sound_below = attempt.scanned_from
         again.prepare()
         return again.finish(partial(scan_segment, progress=self._keep_alive))

@@ -27,7 +27,7 @@ class DirectoryEvidence(NamedTuple):
     Attributes:
         recovery_points: None if their checkpoint is missing or corrupt.
         logs_move: there are other directories, from which a log may just have moved.
-        is_foreign: its lock file does not show that Barnabas used it last.
+        is_foreign: neither its lock file nor the last registration shows that Barnabas used it last.
     """
 
     clean: bool
