@@ -92,8 +92,6 @@ class Commands:
             self._check_taken(log, copy, text, is_trusted="--trust-copy" in options)
             if copy is not None and not any(_refuses(line, copy) for line in lines):
                 self._ledger.named(copy)
-        if "--remote-url" in options:  # records that the tier has put back may lack their marker
-            self._ledger.announce(node_id, (), hidden=sum(map(int, re.findall(r"may hide (\d+)", text))))
         if result.exit_code == 0 and not any(_is_torn_end(line) for line in lines):
             assert not corrupt_bytes(log), "the exit code is 0, but a segment is corrupt"
         findings = frozenset(line["what"] for line in lines if line["kind"] == "finding")
