@@ -429,6 +429,11 @@ public final class TestBroker extends Node implements AutoCloseable {
       return params.get("topics") instanceof JsonObject topics ? List.copyOf(topics.keySet()) : List.of();
     }
 
+    /** Returns the protocol that {@link #security} has set, or else PLAINTEXT. */
+    String protocol() {
+      return params.has("security") ? params.get("security").getAsString() : "PLAINTEXT";
+    }
+
     private int defaultPartitions() {
       return params.get("config") instanceof JsonObject config && config.has("num.partitions")
           ? Integer.parseInt(config.get("num.partitions").getAsString().strip())
