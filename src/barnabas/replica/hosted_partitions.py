@@ -5,7 +5,8 @@ instead of UNKNOWN_TOPIC_OR_PARTITION.
 
 Creating the files of ten thousand partitions takes seconds, so a metadata change opens some at once and
 queues the rest for later event loop iterations. A queued partition returns NOT_LEADER_OR_FOLLOWER, as a new
-one briefly does in Apache Kafka, and clients retry. Deletions are queued in the same way.
+one briefly does in Apache Kafka, and clients retry. Produce and the coordinators open it ahead of the queue
+instead, because not all of their clients retry. Deletions are queued in the same way.
 """
 
 import logging
@@ -293,10 +294,21 @@ class HostedPartitions:
             self._report_opened(self._open_next(topic_id))
             yield None
 
-    def open_if_waiting(self, topic_id: bytes, number: int) -> None:
-        """Open one queued partition at once."""
-        if number in self.waiting(topic_id):
-            self._report_opened(self._open_queued(topic_id, number))
+    def is_pending_leader(self, topic: str, partition: int) -> bool:
+        """Return whether the metadata names this broker the leader of a partition that has no log yet.
+
+        Such a partition is queued, or waits for disk space.
+        """
+        if (topic, partition) in self.by_name or (topic, partition) in self._unopened:
+            return False
+        known = self._image.partition(topic, partition)
+        return known is not None and known.leader == self._local_id
+
+    def open_if_waiting(self, topic: str, partition: int) -> None:
+        """Open one queued partition at once. That blocks on the disk, so the caller must limit its calls."""
+        known = self._image.topics.get(topic)
+        if known is not None and partition in self.waiting(known.topic_id):
+            self._report_opened(self._open_queued(known.topic_id, partition))
 
     def load(self) -> None:
         """Open every partition assigned to this broker, at startup, once the logs are loaded.
@@ -346,6 +358,8 @@ class HostedPartitions:
             if is_new and self._call_soon is not None and (must_queue or self._now_ms() >= until_ms):
                 self._waiting.setdefault(topic_id, {})[number] = None
                 continue
+            if number in self.waiting(topic_id) and self._now_ms() >= until_ms:
+                continue  # one reassignment or fenced broker can change thousands of queued partitions
             self._stop_waiting(topic_id, number)
             if config is None or config[0] != topic_now.name:
                 config = topic_now.name, self.log_config_for(topic_now.name)

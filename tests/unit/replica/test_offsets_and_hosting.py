@@ -346,6 +346,21 @@ def test_a_partition_changed_or_deleted_while_queued_for_opening_is_not_opened_a
     assert kept not in setup.manager.partitions.by_name.values()
 
 
+def test_a_change_of_many_queued_partitions_does_not_open_them_all_at_once() -> None:
+    setup = slow_broker()
+    hosted, count = setup.manager.partitions, 4 * FIRST_TURN_MS
+    setup.create("many", OTHER_ID, count)
+    setup.replay(
+        *(
+            messages.PartitionChangeRecord(partition_id=number, topic_id=OTHER_ID, leader=LOCAL_ID)
+            for number in range(count)
+        )
+    )
+    assert len(hosted) == 2 * FIRST_TURN_MS
+    setup.settle()
+    assert [one.leader_epoch for one in hosted] == [setup.partition(0, "many").leader_epoch] * count
+
+
 def test_startup_opens_the_images_partitions_and_checkpoints_their_high_watermarks() -> None:
     broker = Broker(0)
     delta = MetadataDelta()

@@ -56,6 +56,9 @@ KEY_CHARS_REMEMBERED_MAX: Final = 1_000_000
 FIRST_LOAD_US: Final = 20_000
 """How long a request loads its shard inline before failing with COORDINATOR_LOAD_IN_PROGRESS."""
 
+OPENS_PER_ITERATION_MAX: Final = 8
+"""Queued partitions that requests may open in one event loop iteration. One request can name all of them."""
+
 LOAD_LOG_INTERVAL_US: Final = 1_000_000
 """Loads that take longer than this log their progress, at this interval."""
 
@@ -122,6 +125,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         self.state_limit = StateLimit(config.topic, config.state_bytes_max, self._throttle)
         self._hosted: dict[int, HostedShard[ShardT]] = {}
         self._loading: deque[HostedShard[ShardT]] = deque()
+        self._opens = 0  # by requests, in this event loop iteration
         self._is_load_scheduled = False
         self._is_load_begun = False
         self._load_began_us = 0
@@ -385,8 +389,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         if self.is_stopped:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         if number not in self._hosted:
-            # FindCoordinator goes by the metadata, and librdkafka does not always retry NOT_COORDINATOR.
-            self._replicas.partitions.open_if_waiting(self._topic_id, number)
+            self._open_pending(number)
         hosted = self._hosted_at(number)
         if hosted.state is _INITIAL:
             # Most partitions are small, so try to load this one now instead of failing the request.
@@ -398,6 +401,25 @@ class CoordinatorRuntime(Generic[ShardT]):
         if hosted.state is ShardState.LOADING:
             raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         raise ApiError(ErrorCode.NOT_COORDINATOR)
+
+    def _open_pending(self, number: int) -> None:
+        """Open a new partition that this broker leads, or raise COORDINATOR_LOAD_IN_PROGRESS.
+
+        FindCoordinator goes by the metadata, and librdkafka does not always retry NOT_COORDINATOR.
+        """
+        partitions, topic = self._replicas.partitions, self.config.topic
+        if not partitions.is_pending_leader(topic, number):
+            return
+        if self._opens < OPENS_PER_ITERATION_MAX:
+            if not self._opens:
+                self._call_soon(self._reset_opens)
+            self._opens += 1
+            partitions.open_if_waiting(topic, number)
+        if partitions.is_pending_leader(topic, number):
+            raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+
+    def _reset_opens(self) -> None:
+        self._opens = 0
 
     def _hosted_at(self, number: int) -> HostedShard[ShardT]:
         partition = self._replicas.partitions.by_name.get((self.config.topic, number))
