@@ -6,7 +6,6 @@ import com.github.dockerjava.api.DockerClient;
 import com.github.dockerjava.api.command.CreateContainerCmd;
 import com.github.dockerjava.api.command.InspectContainerResponse;
 import java.util.List;
-import java.util.Locale;
 import java.util.Set;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -26,10 +25,15 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
   /** The port to pass to {@link #getMappedPort}. */
   public static final int KAFKA_PORT = 9093;
 
+  static final String NO_NETWORK =
+      "In place of a schema registry container, use withBroker(b -> b.schemaRegistry()) and "
+          + "broker().schemaRegistryUrl(). For other containers that connect to Kafka, use "
+          + "withBroker(b -> b.argument(\"container_listener\", \"host.docker.internal:29092\"))";
+  static final String NO_CLUSTER = "For a cluster, use one container and withBroker(b -> b.brokers(3))";
+
   private static final Set<Integer> CLIENT_PORTS = Set.of(9092, KAFKA_PORT);
-  private static final String NO_NETWORK =
-      "For other containers, use withBroker(b -> b.argument(\"container_listener\", \"host.docker.internal:29092\"))";
-  private static final String NO_FILES = "Pass settings to withEnv or withBroker";
+  private static final String NO_FILES =
+      "Pass settings to withEnv or withBroker, such as withBroker(b -> b.security(\"SSL\")) for certificates";
   private static final String NO_PROCESS = "Use broker() to create topics, pause the broker or read its log";
 
   private final String image;
@@ -56,9 +60,9 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
     return running;
   }
 
-  /** Returns HOST:PORT. */
+  /** Returns HOST:PORT, with the host of {@link #getHost}. */
   public String getBootstrapServers() {
-    return broker().bootstrapServers();
+    return broker().bootstrapServers().replace("127.0.0.1", getHost());
   }
 
   @Override
@@ -68,23 +72,27 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
     }
     configure();
     checkSettings();
+    ContainerVariables variables = new ContainerVariables(getEnvMap());
     Startables.deepStart(getDependencies()).join();
     TestBroker.Builder builder = TestBroker.builder();
-    getEnvMap().forEach((name, value) -> applyVariable(builder, name, value));
     for (String binding : getPortBindings()) {
       String[] ports = binding.replace("/tcp", "").split(":");
       checkPort(Integer.parseInt(ports[ports.length - 1]));
       builder.argument("port", ports.length > 1 ? Integer.parseInt(ports[ports.length - 2]) : 0);
     }
-    options.accept(builder);
+    variables.applyTo(builder, options);
     broker = builder.start();
     logger().info("{} runs in place of the image {}", broker, image);
   }
 
   @SuppressWarnings("deprecation") // the copied files have no other getter
   private void checkSettings() {
-    if (getNetwork() != null || getNetworkMode() != null) {
-      throw refusal("withNetwork", NO_NETWORK);
+    if (hasNetwork()) {
+      // Testcontainers gives each container one random alias. A chosen one is there for others to connect to.
+      if (!super.getNetworkAliases().stream().allMatch(alias -> alias.startsWith("tc-"))) {
+        throw refusal("withNetwork with withNetworkAliases", "If no container uses the alias, remove it. " + NO_NETWORK);
+      }
+      Output.warn("withNetwork has no effect: other containers cannot reach the broker. " + NO_NETWORK + ".");
     }
     if (getCommandParts() != null && getCommandParts().length > 0) {
       throw refusal("withCommand", NO_FILES);
@@ -107,14 +115,17 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
     }
   }
 
-  private static void applyVariable(TestBroker.Builder builder, String name, String value) {
-    if (!name.startsWith("KAFKA_") || name.matches("KAFKA_(.*OPTS|.*LOG4J_.*|JMX_.*)")) {
-      Output.warn("the variable " + name + " has no effect: it is not a broker setting");
-      return;
+  private boolean hasNetwork() {
+    return getNetwork() != null || getNetworkMode() != null;
+  }
+
+  /** Is refused on a network, where the caller would give the alias to another container. */
+  @Override
+  public List<String> getNetworkAliases() {
+    if (hasNetwork()) {
+      throw refusal("getNetworkAliases", NO_NETWORK);
     }
-    // As in the images, one underscore stands for a dot, two for an underscore and three for a dash.
-    String key = name.replaceFirst("KAFKA_(CFG_)?", "").toLowerCase(Locale.ROOT);
-    builder.config(key.replace('_', '.').replace("...", "-").replace("..", "_"), value);
+    return super.getNetworkAliases();
   }
 
   /** Removes the broker and its data, and gives its log to the log consumers. */
@@ -152,7 +163,7 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
 
   @Override
   public String getHost() {
-    return "127.0.0.1";
+    return "localhost";
   }
 
   @Override
@@ -204,7 +215,7 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
 
   /** Is refused. */
   public SELF withClusterId(String id) {
-    throw refusal("withClusterId", "For a cluster, use withBroker(b -> b.brokers(3))");
+    throw refusal("withClusterId", NO_CLUSTER);
   }
 
   /** Is refused. */
@@ -243,7 +254,7 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
     throw refusal("calls to Docker", NO_PROCESS);
   }
 
-  private static UnsupportedOperationException refusal(String what, String remedy) {
+  static UnsupportedOperationException refusal(String what, String remedy) {
     return new UnsupportedOperationException(
         "Barnabas runs outside Docker, so its Kafka container does not support %s. %s.".formatted(what, remedy));
   }

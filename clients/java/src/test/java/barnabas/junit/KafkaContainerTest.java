@@ -32,10 +32,25 @@ class KafkaContainerTest {
   }
 
   @Test
+  void theHostIsLocalhost() {
+    assertEquals("localhost", new KafkaContainer().getHost());
+  }
+
+  @Test
+  void aNetworkWithoutAnAliasGetsAWarning() {
+    try (KafkaContainer kafka = new KafkaContainer().withNetwork(Network.SHARED)) {
+      String warnings = ContainerVariablesTest.warningsOfStart(kafka).toString();
+      assertTrue(warnings.contains("withNetwork has no effect") && warnings.contains("schemaRegistry()"), warnings);
+      assertTrue(kafka.isRunning());
+    }
+  }
+
+  @Test
   void refusesWhatNeedsDocker() {
     List<Consumer<ConfluentKafkaContainer>> uses =
         List.of(
-            kafka -> kafka.withNetwork(Network.SHARED).start(),
+            kafka -> kafka.withNetwork(Network.SHARED).withNetworkAliases("kafka").start(),
+            kafka -> kafka.withNetwork(Network.SHARED).getNetworkAliases(),
             kafka -> kafka.withCommand("sh").start(),
             kafka -> kafka.withListener("kafka:19092"),
             kafka -> kafka.withCopyToContainer(Transferable.of(""), "/a"),
