@@ -2,14 +2,15 @@
 
 import re
 import shutil
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 
-from harness import toolchain
+from barnabas.system.sockets import reserve_port
+from harness import kerberos, toolchain
 from harness.libraries import ROOT
-from harness.ports import reserved_port
-from tests.clients.java_projects import ONE_FAULT, PROJECTS, spring_project
+from harness.ports import HOST, reserved_port
+from tests.clients.java_projects import ONE_FAULT, PROJECTS, dependency, spring_project
 
 RECIPES = (ROOT / "docs/guides/testing-containers.md").read_text()
 
@@ -66,21 +67,54 @@ def test_tests_for_embedded_kafka_pass_with_springs_annotation_and_with_ours(clo
     with ExitStack() as ports:
         for number in ("10001", "10002", "10003"):
             replace(number, str(ports.enter_context(reserved_port())))
-        run("mvn -B test -Dtest='*Test,!BarnabasTest,!ProviderTest,!ParameterTest,!CombinedTest*'", 5)
+        run("mvn -B test -Dtest='*Test,!BarnabasTest,!ProviderTest,!ParameterTest,!CombinedTest*'", 6)
     replace("org.springframework.kafka.test.context.EmbeddedKafka", "barnabas.junit.EmbeddedKafka")
-    output = run("mvn -B test", 11)
+    output = run("mvn -B test", 13)
     for text in ("log.dir has no effect", "ports has no effect in KRaft mode"):
         assert text in output, output
     output = clone.shell("mvn -B test -Dtest='*Mistakes'", project, code=1)
     for text in (
         "cannot resolve the topic ${my.topic}: that needs a Spring context",
-        "listeners cannot be set on a test broker; remove it, and use the argument port",
+        "cannot have listeners=SASL_PLAINTEXT://localhost:0; remove it, and add @Barnabas(port = ...)",
         "cannot read the brokerPropertiesLocation classpath:absent.properties",
         "give either value or count",
         "log.dir cannot be set on a test broker; remove it",
         "Tests run: 5, Failures: 0, Errors: 5",
     ):
         assert text in output, output
+
+
+def consecutive_ports(held, count):
+    """Reserve ports that follow each other, until `held` is closed."""
+    for _ in range(100):
+        first = held.enter_context(reserved_port())
+        with suppress(OSError, OverflowError):
+            return [first, *(reserve_port(held, HOST, first + step) for step in range(1, count))]
+    raise AssertionError(f"there are no {count} free ports in a row")
+
+
+def test_thirty_public_setups_start_or_name_their_remedy(clone, version, tmp_path):
+    more = [
+        dependency("org.springframework.boot", "spring-boot-testcontainers"),
+        dependency("org.testcontainers", "junit-jupiter"),
+        dependency("org.junit.vintage", "junit-vintage-engine"),
+    ]
+    project, sources = spring_project("public_setups", tmp_path, version, "3.5.6", True, more)
+    with ExitStack() as held:
+        ports = {str(10001 + step): str(port) for step, port in enumerate(consecutive_ports(held, 7))}
+        for file in (sources / "EmbeddedSetups.java", project / "src/test/resources/application.properties"):
+            file.write_text(re.sub(r"\b1000[1-7]\b", lambda found: ports[found[0]], file.read_text()))
+        output = clone.shell("mvn -B test -Dtest='Setup*'", project)
+    assert "Tests run: 30, Failures: 0, Errors: 0, Skipped: 0\n" in output, output
+
+
+def test_springs_placeholder_for_the_brokers_works_with_kerberos(clone, version, tmp_path, tmp_path_factory):
+    project, sources = spring_project("spring", tmp_path, version, "3.5.6", True)
+    (sources / "ServiceConnectionTest.java").unlink()
+    shutil.copy(PROJECTS / "kerberos/SpringKerberosTest.java", sources)
+    with kerberos.installed(tmp_path_factory.mktemp("modules")):
+        output = clone.shell("mvn -B test -Dtest=SpringKerberosTest", project)
+    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in output, output
 
 
 @pytest.mark.parametrize(

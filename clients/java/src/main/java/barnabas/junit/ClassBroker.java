@@ -16,6 +16,7 @@ final class ClassBroker {
   static final String SPRING_TYPE = "org.springframework.kafka.test.EmbeddedKafkaBroker";
   private static final ExtensionContext.Namespace NAMESPACE =
       ExtensionContext.Namespace.create(ClassBroker.class);
+  private static final String REPUBLISH = "republish";
 
   private ClassBroker() {}
 
@@ -59,11 +60,18 @@ final class ClassBroker {
             .findFirst()
             .orElse(null);
     TestBroker broker = ofField != null ? ofField : options.start();
-    Runnable unpublish = EmbeddedOptions.publish(broker);
+    Runnable clearProperties = EmbeddedOptions.publish(broker);
+    // A nested class replaces the system properties of its enclosing class, which needs them again afterwards.
+    ExtensionContext.Store store = context.getStore(NAMESPACE);
+    Runnable republishEnclosing = store.getOrDefault(REPUBLISH, Runnable.class, () -> {});
+    store.put(REPUBLISH, (Runnable) () -> EmbeddedOptions.publish(broker));
+    Runnable restoreCondition = SpringKafkaCondition.publish(() -> asSpringType(broker, context));
     return new Fields.Held(
         broker,
         () -> {
-          unpublish.run();
+          restoreCondition.run();
+          clearProperties.run();
+          republishEnclosing.run();
           if (ofField == null) {
             broker.close();
           }
@@ -72,7 +80,10 @@ final class ClassBroker {
 
   /** Returns the class's broker as an EmbeddedKafkaBroker, which remembers the topics added through it. */
   static Object asSpringType(ExtensionContext context) {
-    TestBroker broker = of(context);
+    return asSpringType(of(context), context);
+  }
+
+  private static Object asSpringType(TestBroker broker, ExtensionContext context) {
     return context.getRoot().getStore(NAMESPACE).getOrComputeIfAbsent(broker, SpringEmbeddedKafka::of);
   }
 }

@@ -19,6 +19,8 @@ final class EmbeddedOptions {
   private static final String ZOOKEEPER_BROKER = "org/springframework/kafka/test/EmbeddedKafkaZKBroker.class";
   private static final Pattern LOCAL_LISTENER =
       Pattern.compile("PLAINTEXT://(?:localhost|127\\.0\\.0\\.1|0\\.0\\.0\\.0|):(\\d{1,5})");
+  private static final List<String> LISTENER_KEYS =
+      List.of("listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name");
 
   private EmbeddedOptions() {}
 
@@ -43,6 +45,14 @@ final class EmbeddedOptions {
       }
     }
     int listenerPort = takeListenerPort(config);
+    for (String key : LISTENER_KEYS) {
+      if (config.containsKey(key)) {
+        throw Options.refusal(
+            "brokerProperties cannot have %s=%s; remove it, and add @Barnabas(port = ...) for a fixed port, "
+                + "or @Barnabas(security = ...) for TLS or SASL",
+            key, config.get(key));
+      }
+    }
     builder.argument("port", listenerPort != 0 ? listenerPort : firstPort(given, count));
     config.putIfAbsent("num.partitions", String.valueOf(given.partitions()));
     if (!config.containsKey("broker.id")) {
@@ -72,7 +82,7 @@ final class EmbeddedOptions {
     return config;
   }
 
-  /** Removes the settings that only choose a port, and returns it or 0. The broker refuses other listeners. */
+  /** Removes the settings that only choose a port, and returns it or 0. */
   private static int takeListenerPort(Map<String, String> config) {
     Matcher listener = LOCAL_LISTENER.matcher(config.getOrDefault("listeners", ""));
     if (!listener.matches()) {

@@ -149,8 +149,12 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
   }
 
   private static boolean areOf(TestBroker broker, String servers) {
-    String plain = servers.replace("PLAINTEXT://", "").replace("localhost:", "127.0.0.1:");
-    return List.of(broker.bootstrapServers().split(",")).containsAll(List.of(plain.split("\\s*,\\s*", -1)));
+    return addresses(broker.bootstrapServers()).containsAll(addresses(servers));
+  }
+
+  /** Returns each address in one spelling. A broker's own host is localhost with Kerberos, and else 127.0.0.1. */
+  private static List<String> addresses(String servers) {
+    return List.of(servers.replaceAll("\\w+://", "").replace("localhost:", "127.0.0.1:").split("\\s*,\\s*", -1));
   }
 
   private Map<String, Object> properties(TestBroker broker) {

@@ -15,6 +15,7 @@ import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringBootConfiguration;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.condition.EmbeddedKafkaCondition;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.test.annotation.DirtiesContext;
 
@@ -105,6 +106,17 @@ class WithoutContextTest {
   static void theBrokerStillRuns(EmbeddedKafkaBroker broker) throws Exception {
     assertThat(broker.getTopics()).containsExactlyInAnyOrder("replicated", "added");
     assertThat(Application.topic(broker, "added").partitions()).hasSize(3);
+  }
+}
+
+@EmbeddedKafka(topics = "orders")
+class ConditionTest {
+  static final EmbeddedKafkaBroker BROKER = EmbeddedKafkaCondition.getBroker();
+
+  @Test
+  void theConditionHasTheBroker(EmbeddedKafkaBroker parameter) throws Exception {
+    assertThat(Application.topic(BROKER, "orders").partitions()).hasSize(2);
+    assertThat(EmbeddedKafkaCondition.getBroker()).isSameAs(BROKER).isSameAs(parameter);
   }
 }
 

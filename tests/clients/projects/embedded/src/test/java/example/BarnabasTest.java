@@ -12,6 +12,7 @@ import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.condition.EmbeddedKafkaCondition;
 
 // What Spring's own annotation cannot run.
 
@@ -76,8 +77,19 @@ class CombinedTest {
     }
   }
 
+  @Nested
+  @EmbeddedKafka(topics = "own")
+  class WithItsOwnBroker {
+    @Test
+    void theConditionHasThatBroker() {
+      assertThat(EmbeddedKafkaCondition.getBroker().getTopics()).containsExactly("own");
+    }
+  }
+
   @AfterAll
   static void dataStays(TestBroker kafka) {
+    assertThat(EmbeddedKafkaCondition.getBroker().getBrokersAsString()).isEqualTo(kafka.bootstrapServers());
+    assertThat(System.getProperty("spring.embedded.kafka.brokers")).isEqualTo(kafka.bootstrapServers());
     assertThat(kafka.values("orders")).hasSize(3);
   }
 }
