@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 from confluent_kafka import OFFSET_INVALID, Consumer, TopicPartition
 
+from barnabas.backup.restoring import restore
 from barnabas.base.errors import ErrorCode as E
 from barnabas.base.uuids import uuid_text
 from barnabas.protocol import messages as m
@@ -15,6 +16,7 @@ from harness.cluster import topic_request
 from harness.streams import subtopology, topology
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
+from tests.backup.support import take
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, Stage
@@ -154,6 +156,17 @@ def test_a_coordinator_on_a_full_disk_is_loading_until_there_is_room(monkeypatch
         monkeypatch.undo()
         stage.services(node_id).replicas.partitions.open_awaiting_space()
         assert stage.result(node_id, requests.offsets_of("k")).error_code == E.NONE
+
+
+@pytest.mark.extended
+def test_a_backup_of_a_broker_with_queued_partitions_is_restored_with_a_coordinator(tmp_path, monkeypatch):
+    with ThreadedBroker(tmp_path / "data") as broker:
+        StalledQueues(monkeypatch)
+        assert error_of(broker.ask(requests.find_coordinator("k"), 6)) == E.NONE
+        take([tmp_path / "data"], tmp_path / "backup")
+    restore(str(tmp_path / "backup"), [str(tmp_path / "new")], owner=None, on_progress=lambda *_: None)
+    with ThreadedBroker(tmp_path / "new") as broker:
+        assert error_of(broker.ask(requests.offsets_of("k"), 8)) == E.NONE
 
 
 @pytest.mark.extended

@@ -77,12 +77,14 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 def _is_quick(pending: _PendingProduce) -> bool:
     """Return whether a Produce can run inline: it is small and uncompressed, and its logs are ready.
 
-    A log is not ready if it must first sync its topic id.
+    A log is not ready if it must first be created, or sync its topic id.
     """
-    hosted = pending.context.services.replicas.partitions.by_name
+    hosted = pending.context.services.replicas.partitions
     size_bytes = 0
     for one in pending.known:
-        partition, records = hosted.get((one.topic, one.partition)), one.records
+        partition, records = hosted.by_name.get((one.topic, one.partition)), one.records
+        if partition is None and hosted.is_pending_leader(one.topic, one.partition):
+            return False
         if partition is None or records is None or len(records) < HEADER_BYTES:
             continue
         log = partition.log
@@ -103,8 +105,13 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
     """
     context = pending.context
     services = context.services
+    hosted = services.replicas.partitions
     for one in pending.known:
-        partition = services.replicas.partitions.by_name.get((one.topic, one.partition))
+        if hosted.is_pending_leader(one.topic, one.partition):
+            # A producer with acks=0, kafka-go's default, would never learn of NOT_LEADER_OR_FOLLOWER.
+            hosted.open_if_waiting(one.topic, one.partition)
+            yield None
+        partition = hosted.by_name.get((one.topic, one.partition))
         if partition is None:
             continue
         records, rules = one.records, partition.validation_rules()

@@ -102,17 +102,23 @@ def _admit(context: RequestContext, request: messages.TxnOffsetCommitRequest) ->
     if not (adds or services.settings.transaction_partition_verification_enable):
         return ErrorCode.NONE
     partition = OFFSETS_TOPIC, services.groups.partition_of(request.group_id)
-    offsets = services.replicas.partitions.by_name.get(partition)
-    producers = None if offsets is None else offsets.log.producers
-    if producers is not None and producers.has_open_transaction(producer_id, epoch):
+    hosted = services.replicas.partitions
+    # The verification guard is stored in the log. Without it, a marker could overtake this commit unnoticed.
+    hosted.open_if_waiting(*partition)
+    if hosted.is_pending_leader(*partition):
+        return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    if partition not in hosted.by_name:
+        return ErrorCode.NOT_COORDINATOR
+    producers = hosted.by_name[partition].log.producers
+    if producers.has_open_transaction(producer_id, epoch):
         return ErrorCode.NONE
-    guard = producers.start_verification(producer_id, 0, epoch, starts_at_zero=adds) if producers else None
+    guard = producers.start_verification(producer_id, 0, epoch, starts_at_zero=adds)
     producer = ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=epoch)
 
     def ask(resume: Callable[[ErrorCode], None]) -> None:
         def on_codes(codes: dict[tuple[str, int], ErrorCode]) -> None:
-            if guard:  # from now on, a marker of this epoch is not the previous transaction's
-                guard.starts_at_zero = False
+            # From now on, a marker of this epoch is not the previous transaction's.
+            guard.starts_at_zero = False
             resume(codes[partition])
 
         services.transactions.admit(request.transactional_id, producer, [partition], on_codes, adds=adds)
@@ -120,7 +126,7 @@ def _admit(context: RequestContext, request: messages.TxnOffsetCommitRequest) ->
     try:
         code: ErrorCode = yield from wait_for(ask)
     finally:
-        is_valid = not producers or producers.end_verification(producer_id, guard)
+        is_valid = producers.end_verification(producer_id, guard)
     # If a marker came first, the client's retry asks again.
     return code or (ErrorCode.NONE if is_valid else ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
