@@ -6,10 +6,10 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.client.connection import Conversation
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.replica.hosted_partitions import HostedPartitions
-from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 from barnabas.registry.records import TOPIC as SCHEMAS_TOPIC
 from barnabas.registry.store import Store
+from barnabas.replica.hosted_partitions import HostedPartitions
+from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
@@ -48,6 +48,13 @@ def test_a_produce_opens_the_partition_and_is_stored(stage, acks):
     stage.send(1, stage.request(b"a", acks=acks, timeout_ms=5000))
     stage.run_until(lambda: stage.replica(3).high_watermark == 1)
     assert stage.values(1) == stage.values(3) == [b"a"]
+
+
+def test_a_produce_gets_kafkas_error_in_strict_mode(monkeypatch):
+    with Stage(compatibility_strict="true") as stage:
+        StalledQueues(monkeypatch)
+        stage.create()
+        assert stage.produce(b"a", acks=1) == E.NOT_LEADER_OR_FOLLOWER
 
 
 def test_a_transactional_produce_opens_it_too(stage):

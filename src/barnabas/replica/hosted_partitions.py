@@ -5,8 +5,8 @@ instead of UNKNOWN_TOPIC_OR_PARTITION.
 
 Creating the files of ten thousand partitions takes seconds, so a metadata change opens some at once and
 queues the rest for later event loop iterations. A queued partition returns NOT_LEADER_OR_FOLLOWER, as a new
-one briefly does in Apache Kafka, and clients retry. Produce and the coordinators open it ahead of the queue
-instead, because not all of their clients retry. Deletions are queued in the same way.
+one briefly does in Apache Kafka, and clients retry. The coordinators, and Produce in a cluster, open it
+ahead of the queue instead, because not all of their clients retry. Deletions are queued in the same way.
 """
 
 import logging

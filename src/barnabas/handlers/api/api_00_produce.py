@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.handlers.api.new_partitions import is_opened_by_produce
 from barnabas.handlers.brokers import NamedLeaders
 from barnabas.handlers.pipeline import pipeline_if_safe
 from barnabas.handlers.request import RequestContext
@@ -79,11 +80,11 @@ def _is_quick(pending: _PendingProduce) -> bool:
 
     A log is not ready if it must first be created, or sync its topic id.
     """
-    hosted = pending.context.services.replicas.partitions
+    hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0
     for one in pending.known:
-        partition, records = hosted.by_name.get((one.topic, one.partition)), one.records
-        if partition is None and hosted.is_pending_leader(one.topic, one.partition):
+        partition, records = hosted.get((one.topic, one.partition)), one.records
+        if partition is None and is_opened_by_produce(pending.context, one.topic, one.partition):
             return False
         if partition is None or records is None or len(records) < HEADER_BYTES:
             continue
@@ -107,8 +108,7 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
     services = context.services
     hosted = services.replicas.partitions
     for one in pending.known:
-        if hosted.is_pending_leader(one.topic, one.partition):
-            # A producer with acks=0, kafka-go's default, would never learn of NOT_LEADER_OR_FOLLOWER.
+        if is_opened_by_produce(context, one.topic, one.partition):
             hosted.open_if_waiting(one.topic, one.partition)
             yield None
         partition = hosted.by_name.get((one.topic, one.partition))

@@ -3,7 +3,7 @@
 Logs of new partitions are opened from a queue, a few per event loop iteration. A request that creates
 partitions opens its own ahead of that queue before it responds. Other requests do not wait: they report a
 queued partition without a leader. In a cluster the metadata is reported as it is, as Apache Kafka does,
-because a broker cannot know which logs the others have opened.
+because a broker cannot know which logs the others have opened. There a Produce opens its partitions instead.
 """
 
 from collections.abc import Collection, Iterable
@@ -25,6 +25,17 @@ def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
     if not _is_standalone(context) or context.services.settings.compatibility_strict:
         return ()
     return context.services.replicas.partitions.waiting(topic_id)
+
+
+def is_opened_by_produce(context: RequestContext, topic: str, partition: int) -> bool:
+    """Return whether a Produce opens this partition ahead of the queue.
+
+    A cluster has already reported its leader, and a producer with acks=0, the default of kafka-go's Writer,
+    would never learn of NOT_LEADER_OR_FOLLOWER. `compatibility.strict` keeps that error.
+    """
+    if _is_standalone(context) or context.services.settings.compatibility_strict:
+        return False
+    return context.services.replicas.partitions.is_pending_leader(topic, partition)
 
 
 def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -> Steps[None]:
