@@ -9,7 +9,7 @@ import logging
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener_config import OS_DEFAULT_BUFFER, FetchMode, ListenerConfig
@@ -71,6 +71,7 @@ class Listener:
         admits: decides whether an address may open another connection now.
         is_local: whether this is the admin socket, which is exempt from client limits.
         is_listening: False while it is only bound, so that the system refuses connections.
+        original: for a socket from `at_host`, the listener that has its connections and statistics.
     """
 
     __slots__ = (
@@ -85,6 +86,7 @@ class Listener:
         "is_local",
         "is_polled",
         "max_connections",
+        "original",
         "port",
         "traffic",
     )
@@ -103,6 +105,7 @@ class Listener:
         self.admits: Callable[[str], bool] | None = None
         self.is_polled = False
         self.is_local = False
+        self.original: Listener | None = None
         self.max_connections = config.max_connections
         if config.tls is not None:
             from barnabas.net.tls_context import ListenerTls  # noqa: PLC0415 - ssl adds 5 ms to startup
@@ -118,6 +121,13 @@ class Listener:
         self.is_listening = False
         if listens:
             self.listen()
+
+    def at_host(self, host: str) -> "Listener":
+        """Return this listener bound to the same port of a second address. Raises ListenError."""
+        config = replace(self.config, host=host, port=self.port, tls=None)
+        second = Listener(config, self.handler, listens=self.is_listening)
+        second.config, second.traffic, second.original = self.config, self.traffic, self
+        return second
 
     def listen(self) -> None:
         """Let the system queue connections. Raises ListenError if another process has taken the port."""

@@ -55,7 +55,7 @@ class LocalListener(Listener):
         )
         self.traffic = ListenerTraffic(self.config)
         self.accepted = 0
-        self.admits = None
+        self.admits = self.original = None
         self.is_polled = False
         self.is_local = self.is_listening = True
         self.max_connections = CONNECTIONS_MAX

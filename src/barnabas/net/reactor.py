@@ -338,7 +338,7 @@ class Reactor:
             refused_per_ip=self._acceptor.counts.refused_per_ip,
             closed_idle=self._closed_idle,
             accept_failures=self._acceptor.failures,
-            listeners=tuple(listener.statistics() for listener in self._acceptor.listeners),
+            listeners=tuple(one.statistics() for one in self._acceptor.listeners if one.original is None),
         )
 
     def connection_statistics(self) -> list[ConnectionStatistics]:
@@ -536,7 +536,7 @@ class Reactor:
             number=number,
             budget=self._budget,
         )
-        listener.accepted += 1
+        (listener.original or listener).accepted += 1
         listener.traffic.connections.add(connection)
         self._connections[connection.fd] = connection
         if self._idle is not None:

@@ -138,6 +138,26 @@ def reserve_port(cleanup: ExitStack, host: str, port: int) -> int:
     raise failure
 
 
+def reserve_loopback_port(cleanup: ExitStack, port: int) -> int:
+    """Like `reserve_port` on 127.0.0.1. The port is free on ::1 too, if this machine has that address."""
+    attempts_left = 1 if port else 20
+    while True:
+        number = reserve_port(cleanup, "127.0.0.1", port)
+        attempts_left -= 1
+        try:
+            holder = cleanup.enter_context(socket.socket(socket.AF_INET6))
+            _bind(holder, "::1", number)
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                return number
+            if not attempts_left:
+                raise
+        else:
+            if not features.IS_LINUX:
+                holder.close()
+            return number
+
+
 def channel_pair() -> tuple[socket.socket, socket.socket]:
     """Return connected sockets, of which the first raises no SIGPIPE when it sends with NO_SIGPIPE."""
     ours, theirs = socket.socketpair()
