@@ -32,6 +32,7 @@ nav:
           - docs/guides/testing-node.md
           - docs/guides/distributing.md
           - docs/guides/testing-faults.md
+          - docs/guides/testing-oauth.md
           - docs/guides/testing-exploration.md
           - docs/guides/testing-databases.md
           - docs/guides/testing-containers.md

@@ -115,8 +115,12 @@ func (b *Broker) Warnings() []string { return b.started.Warnings }
 func (b *Broker) LibrdkafkaConfig() map[string]string { return maps.Clone(b.started.ConfluentConfig) }
 
 // SASL returns the mechanism and the default user's credentials, which are empty without SASL.
+// With [WithOAuth] they are the client id and secret for the token endpoint.
 func (b *Broker) SASL() (mechanism, username, password string) {
 	config := b.started.ConfluentConfig
+	if config["sasl.mechanism"] == "OAUTHBEARER" {
+		return "OAUTHBEARER", config["sasl.oauthbearer.client.id"], config["sasl.oauthbearer.client.secret"]
+	}
 	return config["sasl.mechanism"], config["sasl.username"], config["sasl.password"]
 }
 

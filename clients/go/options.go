@@ -66,6 +66,9 @@ func WithMutualTLS() Option { return WithArgument("mutual_tls", true) }
 // WithKerberos starts a Kerberos realm, and has clients log in with GSSAPI. See [Broker.Kerberos].
 func WithKerberos() Option { return WithArgument("kerberos", true) }
 
+// WithOAuth starts an identity provider, and has clients log in with OAUTHBEARER. See [Broker.OAuth].
+func WithOAuth() Option { return WithArgument("oauth", true) }
+
 // WithUser adds a SASL user.
 func WithUser(name, password string) Option {
 	return WithArgument("users", Params{name: Params{"password": password}})

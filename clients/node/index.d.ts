@@ -49,8 +49,13 @@ export interface BrokerOptions {
   saslMechanism?: "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512";
   /** Uses TLS and requires a client certificate, which `kafkajsConfig` and `librdkafkaConfig` include. */
   mutualTls?: boolean;
-  /** Starts a Kerberos realm, and sets the default user's KRB5 variables in `process.env`. KafkaJS has no GSSAPI. */
+  /**
+   * Starts a Kerberos realm. Until the broker closes, `process.env` has the default user's KRB5 variables.
+   * KafkaJS has no GSSAPI.
+   */
   kerberos?: boolean;
+  /** Starts an identity provider, and has clients log in with OAUTHBEARER. */
+  oauth?: boolean;
   /** Of the first node. By default each gets a free one. */
   port?: number;
   /** HOST[:PORT] by which containers reach this machine. This listener is open to the network. */
@@ -97,12 +102,35 @@ type Sasl<Mechanism> = Mechanism extends string
   ? { mechanism: Mechanism; username: string; password: string }
   : never;
 
+/** It has no user and no password. They are declared so that code which reads them from any `sasl` compiles. */
+interface OAuthSasl {
+  mechanism: "oauthbearer";
+  oauthBearerProvider: () => Promise<{ value: string }>;
+  username: never;
+  password: never;
+}
+
+/** The identity provider of a broker with the option `oauth`. */
+export interface IdentityProvider {
+  readonly tokenUrl: string;
+  readonly jwksUrl: string;
+  readonly issuer: string;
+  readonly audience: string;
+  /** A token for any user, also while the endpoint is stopped. With a lifetime of 0 it has already expired. */
+  token(user?: string, lifetimeMs?: number): Promise<string>;
+  /** Has later tokens last this long, instead of an hour. */
+  setTokenLifetime(ms: number): Promise<void>;
+  /** Has the endpoint refuse connections. Tokens that clients already have stay valid. */
+  stop(): Promise<void>;
+  start(): Promise<void>;
+}
+
 export interface ClientSettings {
   /** For `new Kafka(...)` of KafkaJS. */
   readonly kafkajsConfig: {
     brokers: string[];
     ssl?: { ca: string[]; cert?: string; key?: string };
-    sasl?: Sasl<"plain" | "scram-sha-256" | "scram-sha-512">;
+    sasl?: Sasl<"plain" | "scram-sha-256" | "scram-sha-512"> | OAuthSasl;
   };
   /** For Confluent's client and node-rdkafka. */
   readonly librdkafkaConfig: Record<string, string>;
@@ -161,7 +189,9 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
   readonly controllerAddress?: string;
   readonly schemaRegistryUrl?: string;
   readonly nodes: BrokerNode[];
-  /** The client settings for one of `users`. */
+  /** With the option `oauth`. */
+  readonly oauth?: IdentityProvider;
+  /** The client settings for one of `users`. With `kerberos` or `oauth`, it can be any name. */
   login(user: string): Promise<ClientSettings>;
   createTopic(name: string, options?: Omit<TopicOptions, "records">): Promise<void>;
   deleteTopic(name: string): Promise<void>;

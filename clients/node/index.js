@@ -229,10 +229,65 @@ async function observe(callBroker, name, source) {
   await callBroker("observer.start", opened);
 }
 
+/** Asks the token endpoint for each login of KafkaJS. @param {Record<string, string>} config */
+async function requestToken(config) {
+  const response = await fetch(config["sasl.oauthbearer.token.endpoint.url"], {
+    method: "POST",
+    body: new URLSearchParams({
+      grant_type: "client_credentials",
+      client_id: config["sasl.oauthbearer.client.id"],
+      client_secret: config["sasl.oauthbearer.client.secret"],
+    }),
+  });
+  if (!response.ok) throw new Error(`the token endpoint responded with ${response.status}`);
+  return { value: /** @type {any} */ (await response.json()).access_token };
+}
+
+/** @param {Call} call @returns {Promise<api.IdentityProvider>} */
+const identityProvider = async (call) => ({
+  tokenUrl: await call("oauth.token_url"),
+  jwksUrl: await call("oauth.jwks_url"),
+  issuer: await call("oauth.issuer"),
+  audience: await call("oauth.audience"),
+  token: async (user, lifetimeMs) =>
+    call(
+      "oauth.token",
+      toParams({ user, lifetime: lifetimeMs === undefined ? undefined : lifetimeMs / 1000 }),
+    ),
+  setTokenLifetime: async (ms) => call("oauth.set_token_lifetime", toParams({ lifetime: ms / 1000 })),
+  stop: () => call("oauth.stop"),
+  start: () => call("oauth.start"),
+});
+
+const kerberosUse = { brokers: 0, before: /** @type {[string, string | undefined][]} */ ([]) };
+
+/**
+ * Sets the realm's variables. Returns a function that restores them once no broker of the realm is open.
+ * @param {Record<string, string>} variables
+ */
+function useKerberos(variables) {
+  if (kerberosUse.brokers++ === 0) {
+    kerberosUse.before = Object.keys(variables).map((name) => [name, process.env[name]]);
+  }
+  Object.assign(process.env, variables);
+  return () => {
+    if (--kerberosUse.brokers > 0) return;
+    for (const [name, value] of kerberosUse.before) {
+      if (value === undefined) delete process.env[name];
+      else process.env[name] = value;
+    }
+  };
+}
+
 /** @param {{confluent_config: Record<string, string>, kerberos?: any}} login @returns {api.ClientSettings} */
 function clientSettings({ confluent_config: config, kerberos }) {
   const { "ssl.ca.location": ca, "sasl.username": username, "sasl.password": password } = config;
-  const mechanism = /** @type {"plain"} */ (config["sasl.mechanism"]?.toLowerCase());
+  const mechanism = /** @type {"plain" | "oauthbearer"} */ (config["sasl.mechanism"]?.toLowerCase());
+  /** @type {any} */
+  const sasl =
+    mechanism === "oauthbearer"
+      ? { mechanism, oauthBearerProvider: () => requestToken(config) }
+      : { mechanism, username, password };
   const { "ssl.certificate.location": cert, "ssl.key.location": key } = config;
   const identity = cert ? { cert: readFileSync(cert, "utf8"), key: readFileSync(key, "utf8") } : {};
   return {
@@ -248,7 +303,7 @@ function clientSettings({ confluent_config: config, kerberos }) {
     kafkajsConfig: {
       brokers: config["bootstrap.servers"].split(","),
       ...(ca && { ssl: { ca: [readFileSync(ca, "utf8")], ...identity } }),
-      ...(mechanism && { sasl: { mechanism, username, password } }),
+      ...(mechanism && { sasl }),
     },
   };
 }
@@ -317,7 +372,7 @@ async function start(options, test) {
     toParams({ ...rest, topics: declared, seed: seed && resolve(seed) }),
   );
   warn(started.warnings);
-  Object.assign(process.env, started.kerberos?.environment);
+  const endKerberos = started.kerberos && useKerberos(started.kerberos.environment);
   const call = bind(callServer, { broker: started.broker });
 
   /** @type {api.BrokerNode[]} */
@@ -340,6 +395,7 @@ async function start(options, test) {
     consoleUrl: started.console_url,
     controllerAddress: started.controller_address,
     schemaRegistryUrl: started.schema_registry_url,
+    oauth: rest.oauth ? await identityProvider(call) : undefined,
     nodes,
     login: async (user) => clientSettings(await call("login", { user })),
     createTopic: async (name, options) => call("create_topic", toParams(options, { name })),
@@ -376,7 +432,7 @@ async function start(options, test) {
       if (isTestContext(test)) return afterTest(test, broker, broker.recover);
       return run(broker, test, broker.recover);
     },
-    close: () => (closing ??= call("close")),
+    close: () => (closing ??= call("close").finally(endKerberos)),
     [Symbol.asyncDispose]: () => broker.close(),
   };
   return broker;

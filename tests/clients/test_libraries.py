@@ -15,6 +15,9 @@ import pytest
 from harness import toolchain
 
 PROGRAMS = Path(__file__).with_name("programs")
+OAUTH = PROGRAMS.with_name("projects") / "oauth"
+JACKSON = """<dependencies><dependency><groupId>com.fasterxml.jackson.core</groupId>
+<artifactId>jackson-databind</artifactId><version>2.19.0</version></dependency>"""
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -222,3 +225,32 @@ def test_mutual_tls_serves_only_a_client_with_the_certificate(
     finally:  # other tests count the example's tests
         for path in [copied, *example.glob(f"target/test-classes/{copied.stem}*")]:
             path.unlink()
+
+
+def test_java_gets_oauth_tokens_with_our_handler_or_with_jackson_and_kafkas(clone, tmp_path_factory):
+    folder = project(clone, tmp_path_factory, "java")
+    shutil.copy(OAUTH / "OAuthTest.java", folder / "src/test/java")
+    pom = (folder / "pom.xml").read_text()
+    with_jackson = pom.replace("<dependencies>", JACKSON, 1)
+    for text, handler in (
+        (pom, "TokenHandler"),
+        (with_jackson, "OAuthBearerLoginCallbackHandler"),
+        (re.sub(r"(kafka-clients</artifactId>\s*<version>)[^<]+", r"\g<1>3.6.2", pom), "TokenHandler"),
+    ):
+        (folder / "pom.xml").write_text(text)
+        output = clone.shell("mvn -B test -Dtest=OAuthTest", folder)
+        assert ("Tests run: 3, Failures: 0, Errors: 0" in output, f".{handler}\n" in output) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("language", "program", "command", "passed"),
+    [
+        ("go", "oauth_test.go", "go test -count=1 -v -run OAuth .", "--- PASS: TestOAuth"),
+        ("node", "oauth.js", "node --test oauth.js", " pass 1\n"),
+    ],
+    ids=["go", "node"],
+)
+def test_a_client_logs_in_with_an_oauth_token(clone, tmp_path_factory, language, program, command, passed):
+    folder = project(clone, tmp_path_factory, language)
+    shutil.copy(OAUTH / program, folder)
+    assert passed in clone.shell(command, folder)

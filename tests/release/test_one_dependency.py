@@ -24,6 +24,7 @@ from tools.release.libraries import semver
 
 GUIDE = (release.ROOT / "docs/guides/distributing.md").read_text()
 KERBEROS = release.ROOT / "tests/clients/projects/kerberos"
+OAUTH = KERBEROS.with_name("oauth")
 PLATFORM = "linux-x86_64"
 EXPLORE = "-Dbarnabas.explore -Dbarnabas.explore.kinds=refuse_output -Dbarnabas.explore.report=report.html"
 
@@ -214,7 +215,25 @@ def test_a_go_project_passes_a_kerberos_test(user, go):
 
 def test_a_node_project_gets_a_kerberos_login(user, node):
     shutil.copy(KERBEROS / "kerberos.js", node[1])
-    assert " pass 1\n" in user.run("node --test kerberos.js", node[1])
+    assert " pass 2\n" in user.run("node --test kerberos.js", node[1])
+
+
+def test_a_maven_project_passes_an_oauth_test(user, java):
+    folder = user.project("java", "java-oauth")
+    shutil.copy(OAUTH / "OAuthTest.java", folder / "src/test/java")
+    assert "Tests run: 3, Failures: 0, Errors: 0" in user.run("mvn -B test -Dtest=OAuthTest", folder)
+
+
+def test_a_go_project_passes_an_oauth_test(user, go):
+    folder = user.project("go", "go-oauth")
+    shutil.copy(OAUTH / "oauth_test.go", folder)
+    proxy, get, *_ = commands("Go").splitlines()
+    assert "--- PASS: TestOAuth" in user.run(f"{proxy}; {get}; go mod tidy; go test -v -run OAuth", folder)
+
+
+def test_a_node_project_passes_an_oauth_test(user, node):
+    shutil.copy(OAUTH / "oauth.js", node[1])
+    assert " pass 1\n" in user.run("node --test oauth.js", node[1])
 
 
 def test_maven_downloads_only_this_platforms_bundle(user, java):

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import click
 
 from barnabas.cli.output import print_warning
-from barnabas.security.client_config import ClientSecurity, Lookup
+from barnabas.security.client_config import JAVA_TOKEN_CLASSES, ClientSecurity, Lookup
 from barnabas.security.errors import SecurityConfigError
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -91,6 +91,7 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
         for key in values.keys() - used
         if not key.startswith("config.providers")
     }
+    unused -= {key for key, name in JAVA_TOKEN_CLASSES.items() if get(key) == name}
     unused |= {f"{name} in sasl.jaas.config" for name in security.unused_options}
     if unused and not context.resilient_parsing:
         print_warning(f"{path or 'properties'}: not used: {', '.join(sorted(unused))}")

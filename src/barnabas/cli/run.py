@@ -119,7 +119,20 @@ _SPLIT_HINT = (
 @click.option(
     "--mutual-tls", is_flag=True, help="Use TLS and require a client certificate, which the command gets."
 )
-@click.option("--kerberos", is_flag=True, help="Start a Kerberos realm, whose default user the command gets.")
+@click.option(
+    "--kerberos",
+    is_flag=True,
+    help="Start a Kerberos realm. The command gets its default user in KRB5_CONFIG, KRB5_CLIENT_KTNAME, "
+    "KRB5CCNAME, JAVA_TOOL_OPTIONS, KAFKA_SASL_KERBEROS_SERVICE_NAME, KAFKA_SASL_KERBEROS_PRINCIPAL, "
+    "KAFKA_SASL_KERBEROS_KEYTAB and KAFKA_SASL_KERBEROS_MIN_TIME_BEFORE_RELOGIN.",
+)
+@click.option(
+    "--oauth",
+    is_flag=True,
+    help="Start an OAuth token endpoint. The command gets it in KAFKA_SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL, "
+    "KAFKA_SASL_OAUTHBEARER_CLIENT_ID, KAFKA_SASL_OAUTHBEARER_CLIENT_SECRET, KAFKA_SASL_OAUTHBEARER_METHOD "
+    "and JAVA_TOOL_OPTIONS.",
+)
 @click.option(
     "--strict", is_flag=True, help="Use Kafka's defaults, waits and errors where tests get lenient ones."
 )

@@ -99,6 +99,7 @@ class Settings:
         "_parsed",
         "_provided",
         "_set",
+        "accepts_unsigned_tokens",
         "client_passwords",
         "cluster_id",
         "is_image",
@@ -128,6 +129,8 @@ class Settings:
             is_image: whether the broker runs in the container image.
         """
         self.is_image = is_image
+        self.accepts_unsigned_tokens = False
+        """Set only by a test broker. No config key sets it, because such a token proves nothing."""
         self.client_passwords = client_passwords or {}
         self.system_properties = system_properties or {}
         self._data_dir = data_dir

@@ -24,6 +24,13 @@ Lookup = Callable[[str], str | None]
 ChooseKey = Callable[[TlsConfig], "KeyPem | None"]
 _OAUTH: Final = "sasl.oauthbearer."
 _TOKEN_URL: Final = f"{_OAUTH}token.endpoint.url"
+_JAVA_PACKAGE: Final = "org.apache.kafka.common.security.oauthbearer"
+JAVA_TOKEN_CLASSES: Final = {
+    "sasl.login.callback.handler.class": f"{_JAVA_PACKAGE}.OAuthBearerLoginCallbackHandler",
+    # Since Kafka 4.1, the default needs jose4j, on which kafka-clients does not depend.
+    f"{_OAUTH}jwt.validator.class": f"{_JAVA_PACKAGE}.ClientJwtValidator",
+}
+"""The settings with which Java's client asks a token endpoint. Our client does the same without them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,6 +38,7 @@ from barnabas.system.worker import RunBlocking
 
 if TYPE_CHECKING:
     from barnabas.security.tokens import TokenValidator
+    from barnabas.security.unsigned_tokens import UnsignedValidator
 
 _log = logging.getLogger("barnabas.server.settings")
 
@@ -48,6 +49,7 @@ _MODULES: Final = {
 } | {GSSAPI: kerberos_config.LOGIN_MODULE}
 _HANDLER_KEY: Final = "sasl.server.callback.handler.class"
 _TOKEN_HANDLER: Final = f"{_BUILT_IN_CLASSES}oauthbearer.OAuthBearerValidatorCallbackHandler"
+_UNSIGNED_HANDLER: Final = "OAuthBearerUnsecuredValidatorCallbackHandler"
 _KEY_FILE_REFRESH_MS: Final = 5000
 
 
@@ -72,6 +74,16 @@ class MechanismSettings:
         """Return the value of `listener.name.<listener>.<mechanism>.<name>`, or None if it is not set."""
         return self.settings.for_listener(f"{self.listener}.{self.mechanism}", name)
 
+    @property
+    def is_unsigned(self) -> bool:
+        """Whether this is a test broker whose settings ask for the unsigned tokens of Kafka's default."""
+        if self.mechanism != OAUTHBEARER or not self.settings.accepts_unsigned_tokens:
+            return False
+        if handler := self.prefixed(_HANDLER_KEY):
+            return bool(handler.endswith(_UNSIGNED_HANDLER))
+        has_login_module = self.settings.text(JAAS_FILE) or self["sasl.jaas.config"]
+        return bool(has_login_module) and not self["sasl.oauthbearer.jwks.endpoint.url"]
+
     def warn_of_departure(self, advice: str) -> None:
         _log.warning("listener %s: Apache Kafka would not accept this setup: %s", self.listener, advice)
 
@@ -93,7 +105,8 @@ class MechanismSettings:
             (self[f"sasl.oauthbearer.{kind}.endpoint.url"] or "").startswith("https:")
             for kind in (("jwks", "token") if self.settings.is_clustered else ("jwks",))
         )
-        if unused := unused_options(self.mechanism, options, uses_https=uses_https):
+        names = [name for name in options if not (name.startswith("unsecured") and self.is_unsigned)]
+        if unused := unused_options(self.mechanism, names, uses_https=uses_https):
             _log.warning(
                 "listener %s: these %s login module options have no effect: %s",
                 self.listener,
@@ -177,7 +190,7 @@ class SaslListeners:
             return self._kerberos(own)
         options = own.login_options()
         if own.mechanism == OAUTHBEARER:
-            return partial(OAuthBearerServer, self._validator(own, options))
+            return partial(OAuthBearerServer, self._validator(own, options), self.clock)
         if own.mechanism == PLAIN:
             digests = {
                 key.removeprefix("user_"): digest(text)
@@ -211,19 +224,24 @@ class SaslListeners:
         rules = KerberosRules(own["sasl.kerberos.principal.to.local.rules"], kerberos.default_realm())
         return partial(kerberos.KerberosServer, key, rules, self.check_ticket or self.run_blocking)
 
-    def _validator(self, own: MechanismSettings, options: dict[str, str]) -> TokenValidator:
+    def _validator(
+        self, own: MechanismSettings, options: dict[str, str]
+    ) -> TokenValidator | UnsignedValidator:
         try:
             import cryptography  # noqa: F401, PLC0415 - without it, PyJWT would skip every key
 
-            from barnabas.security import documents, tokens  # noqa: PLC0415
+            from barnabas.security import documents, tokens, unsigned_tokens  # noqa: PLC0415
         except ImportError:
             raise SecurityConfigError(f"OAUTHBEARER needs {install_hint('oauth')}") from None
+        if own.is_unsigned:
+            return unsigned_tokens.UnsignedValidator(options)
         endpoint = "sasl.oauthbearer.jwks.endpoint"
         url, refresh_ms = own[f"{endpoint}.url"] or "", own[f"{endpoint}.refresh.ms"]
         if not url.startswith(documents.SCHEMES):
-            raise SecurityConfigError(
-                f"set {endpoint}.url to an https: or file: URL; unsigned tokens are not accepted"
-            )
+            other = "unsigned tokens are not accepted"
+            if self.settings.accepts_unsigned_tokens:
+                other = "or remove the settings of OAUTHBEARER, and use the test broker's argument oauth"
+            raise SecurityConfigError(f"set {endpoint}.url to an https: or file: URL; {other}")
         for claim in ("audience", "issuer"):
             expected, waiver = (
                 f"sasl.oauthbearer.expected.{claim}",

@@ -46,6 +46,7 @@ _EXPLORE: Final = ("explore.start", "explore.next", "explore.poll", "explore.can
 _OBSERVER: Final = ("observe", "observer.open", "observer.start", "observer.next")
 _PYTHON_ONLY: Final = (
     "aiokafka_config",
+    "oauth",
     "schemas",
     "wait_for_records_async",
     "wait_until_consumed_async",
@@ -60,12 +61,16 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 def _methods(name: str) -> set[str]:
     """Return the names of the test server's JSON-RPC methods.
 
-    `name` is the method that the caller is looking for. Listing the `schemas.*` methods needs a slow import.
-    So they are left out if `name` is found without them.
+    `name` is the method that the caller is looking for. Listing the `oauth.*` and `schemas.*` methods needs
+    slow imports. So they are left out if `name` is found without them.
     """
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")
     known |= {*_EXPLORE, *_OBSERVER}
+    if name not in known:
+        from barnabas.testing.identity_provider import IdentityProvider  # noqa: PLC0415
+
+        known |= _public(IdentityProvider, "oauth.")
     if name not in known:
         from barnabas.testing.schemas import Schemas  # noqa: PLC0415
 
@@ -225,6 +230,8 @@ class Control:
         if method in _OBSERVER:
             return self._to_json(started.call_observer(method, params), started)
         owner: Any = started.owner(method, params)
+        if method in _CLIENT_SETTINGS:
+            owner = replace(owner.login(), is_for_this_process=False)
         changes_settings = method == "restart" and params.get("config") is not None
         result = _invoke(method, getattr(owner, method.rpartition(".")[2]), params)
         return {"warnings": owner._warnings} if changes_settings else self._to_json(result, started)
@@ -238,9 +245,10 @@ class Control:
         started, handle = _Started(kafka.start()), next(self._handles)
         self._started[handle] = started
         result = {"broker": handle, "warnings": kafka._warnings}
-        for name in ("brokers", *_CLIENT_SETTINGS, *_OPTIONAL_ADDRESSES):
+        for name in ("brokers", *_OPTIONAL_ADDRESSES):
             with suppress(RuntimeError, AttributeError):  # it is not enabled, or needs a cluster
                 result[name] = getattr(kafka, name)
+        result |= _fields(kafka.login())  # without the objects that only this process can use
         return self._to_json(result, started)
 
     def _close(self, handle: int, started: _Started) -> None:
@@ -293,6 +301,6 @@ class Control:
                 return os.fspath(value)
             case float() if not math.isfinite(value):
                 return str(value)
-            case AbstractContextManager():  # returned by `pause`
+            case AbstractContextManager():  # returned by `pause` and `oauth.stop`
                 return None
         return value

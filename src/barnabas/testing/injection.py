@@ -25,6 +25,7 @@ from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.metering import MeteredContext
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.routes import ROUTES
+from barnabas.net.listener import ListenError
 from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import parse_header
@@ -83,6 +84,8 @@ class FaultBroker(Broker):
     """
 
     _dispatcher: FaultDispatcher
+    ipv6_ports: Sequence[int] = ()
+    """The ports of 127.0.0.1 that it serves on ::1 too, because clients reach them as `localhost`."""
 
     def __init__(self, settings: Settings, clock: ShiftedClock, *, may_restart: bool = False) -> None:
         super().__init__(settings, clock=clock, dispatcher_type=FaultDispatcher)
@@ -113,6 +116,13 @@ class FaultBroker(Broker):
         self._dispatcher.resume_trial(rules, requests)
         self._dispatcher.record(history)
 
+    def _bind(self) -> None:
+        super()._bind()
+        for listener in self._listeners.values():
+            if listener.port in self.ipv6_ports:
+                with suppress(ListenError):  # this machine has no IPv6; the port itself is reserved
+                    self._reactor.add_listener(listener.at_host("::1"))
+
     def _unlimited_listeners(self) -> frozenset[str]:
         return super()._unlimited_listeners() | {INTERNAL_LISTENER}
 
@@ -131,6 +141,7 @@ class FaultBroker(Broker):
         assert isinstance(self._given_clock, ShiftedClock)
         broker = FaultBroker(self._settings, self._given_clock, may_restart=True)
         broker.leniencies.test_defaults = self.leniencies.test_defaults
+        broker.ipv6_ports = self.ipv6_ports
         broker._dispatcher.inherit(self._dispatcher)
         return broker
 
@@ -408,6 +419,7 @@ class FaultDispatcher(Dispatcher):
             self.reactor.call_later(wait_ms, partial(self._unmute, connection, frame))
             return
         header = frames.decode_request_header(frame)
+        self.recent.note_login(header.client_id, connection.principal)
         try:
             self._served_for(connection, header)
         except ProtocolError as error:  # the log has it too, but drops repeated warnings

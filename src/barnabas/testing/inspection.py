@@ -362,6 +362,8 @@ def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Us
     sections = {"Topics": _topic_lines(connect, used), "Groups": _group_lines(connect, used)}
     verdicts: _Verdicts = {}
     sections["Stuck groups"] = _finding_lines(nodes, connect, used, verdicts)
+    if logins := dict.fromkeys(line for recent in traffic.values() for line in recent.get("logins", ())):
+        sections["Logins"] = reversed(logins)
     for node, recent in traffic.items():
         suffix = f" on broker {node.node_id}" if len(nodes) > 1 else ""
         sections[f"Recent errors{suffix}"] = _error_lines(node, recent["errors"])

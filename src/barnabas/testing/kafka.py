@@ -35,6 +35,7 @@ from barnabas.testing.hooks import Hooks
 from barnabas.testing.name_patterns import matches
 from barnabas.testing.node import ControllerNode, Node, claim_port, no_effect_warnings, warn_of_ignored
 from barnabas.testing.node_settings import (
+    ALLOWED_URLS,
     DEFAULTS,
     HOST,
     INTERNAL_LISTENER,
@@ -48,6 +49,7 @@ from barnabas.testing.node_settings import (
     Security,
     broker_settings,
     changed_settings,
+    check_oauth_user,
 )
 from barnabas.testing.outcome.databases.reader import read_sqlite, reader_for
 from barnabas.testing.outcome.observers import Observer
@@ -58,6 +60,7 @@ from barnabas.testing.service import Service
 from barnabas.testing.stored_configs import MIN_ISR, StoredConfigs, stored_on
 
 if TYPE_CHECKING:
+    from barnabas.testing.identity_provider import IdentityProvider
     from barnabas.testing.realm import KerberosLogin
     from barnabas.testing.schemas import Schemas
 
@@ -88,6 +91,8 @@ class Options(TypedDict, total=False):
             `security` default to SSL, or to SASL_SSL if there are users.
         kerberos: start a Kerberos realm, and have clients log in with GSSAPI. It needs the `kerberos` extra
             and MIT's KDC. While the broker is open, this process has the default user's KRB5 variables.
+        oauth: start an identity provider, and have clients log in with OAUTHBEARER. It needs the `oauth`
+            extra.
         strict: use Apache Kafka's defaults, waits and errors where test brokers are more lenient.
         kafka_version: offer only the APIs, versions and features of this Kafka release, such as "3.6".
         console: serve the web console at `console_url`; needs the `web` extra.
@@ -107,6 +112,7 @@ class Options(TypedDict, total=False):
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
     mutual_tls: bool
     kerberos: bool
+    oauth: bool
     strict: bool
     kafka_version: str
     console: bool
@@ -138,11 +144,12 @@ class KafkaBase:
         if unknown := options.keys() - Options.__annotations__:
             raise TypeError(f"unknown argument {min(unknown)!r}; use {', '.join(Options.__annotations__)}")
         kerberos = arguments.flag("kerberos", options.get("kerberos"))
+        oauth = arguments.flag("oauth", options.get("oauth"))
         self._seed = load_seed(
             options.get("seed"),
             options.get("topics", ()),
             options.get("users"),
-            PASSWORD if kerberos else None,
+            PASSWORD if kerberos or oauth else None,
         )
         self._config = broker_settings("config", options.get("config"), RESERVED)
         if arguments.flag("strict", options.get("strict")):
@@ -168,10 +175,10 @@ class KafkaBase:
         mutual_tls = arguments.flag("mutual_tls", options.get("mutual_tls"))
         transport = "SSL" if mutual_tls else "PLAINTEXT"
         protocol = options.get(
-            "security", f"SASL_{transport}" if self._seed.passwords or kerberos else transport
+            "security", f"SASL_{transport}" if self._seed.passwords or kerberos or oauth else transport
         )
         self._security = Security(
-            protocol, options.get("sasl_mechanism"), mutual_tls=mutual_tls, kerberos=kerberos
+            protocol, options.get("sasl_mechanism"), mutual_tls=mutual_tls, kerberos=kerberos, oauth=oauth
         )
         self._passwords = {USERNAME: PASSWORD} | self._seed.passwords
         self._configure_access()
@@ -241,10 +248,7 @@ class KafkaBase:
             root = Path(FORK_SERVER.make_directory())
             cleanup.callback(remove_tree, str(root))
             cleanup.callback(self._nodes.clear)
-            if self._security.kerberos:
-                from barnabas.testing.realm import SHARED_REALM  # noqa: PLC0415 - slow to import
-
-                self._security.realm = cleanup.enter_context(SHARED_REALM.use(USERNAME))
+            self._start_login_service(root, cleanup)
             self._owner, self._used = os.getpid(), inspection.Used()
             min_isr = (self._config | self._controller_config).get(MIN_ISR, 1)
             self._stored = StoredConfigs(self._nodes, self._client, min_isr)
@@ -263,6 +267,21 @@ class KafkaBase:
             self._apply_seed()
             self._cleanup = cleanup.pop_all()
         return self
+
+    def _start_login_service(self, root: Path, cleanup: ExitStack) -> None:
+        if self._security.kerberos:
+            from barnabas.testing.realm import SHARED_REALM  # noqa: PLC0415 - slow to import
+
+            self._security.realm = cleanup.enter_context(SHARED_REALM.use(USERNAME))
+        if self._security.oauth:
+            from barnabas.testing.identity_provider import IdentityProvider  # noqa: PLC0415 - slow to import
+
+            provider = self._security.provider = IdentityProvider(root, claim_port(cleanup), self._secret_of)
+            provider.start()
+            cleanup.callback(provider._close)
+
+    def _secret_of(self, user: str) -> str:
+        return self._passwords.get(user, PASSWORD)
 
     def _apply_seed(self) -> None:
         if (mechanism := self._security.mechanism) and mechanism.startswith("SCRAM"):
@@ -312,8 +331,11 @@ class KafkaBase:
     def recover(self) -> None:
         """Resume or restart every broker that is down or has changed settings, and remove the fault rules.
 
-        The settings return to those that the broker was created with. Data stays.
+        The settings return to those that the broker was created with, and so does the identity provider. Data
+        stays.
         """
+        if self._security.provider is not None:
+            self._security.provider._recover()
         for node in self.brokers:
             node.resume()
         self.faults.clear()
@@ -346,7 +368,8 @@ class KafkaBase:
             f"{INTERNAL_LISTENER}:PLAINTEXT,{SERVICE_LISTENER}:{protocol}"
         )
         for number in range(self._size):
-            node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
+            node_id, port = self._first_id + number, self._port and self._port + number
+            node = Node(node_id, root, cleanup, on_change, port, has_ipv6=self._security.kerberos)
             self._nodes.append(node)
             node._make_way = partial(self._stored.make_way, [node])
             node.log_dirs += [root / f"{node.node_id}-{more + 1}" for more in range(1, self._log_dirs)]
@@ -447,8 +470,11 @@ class KafkaBase:
         """Return an object with the client settings, such as `confluent_config`, for logging in as `user`.
 
         The user is the default one, or one from the constructor's `users` argument. With Kerberos it can be
-        any name, and gets a keytab.
+        any name, and gets a keytab. With OAuth it can be any name too.
         """
+        if self._security.oauth:
+            check_oauth_user(arguments.text("user", user))
+            return Login(self.bootstrap_servers, self._security, user, self._secret_of(user))
         if self._security.kerberos:
             login = Login(self.bootstrap_servers, self._security, arguments.text("user", user), "")
             login.kerberos  # noqa: B018 - creates the user, or raises
@@ -461,6 +487,14 @@ class KafkaBase:
     def kerberos(self) -> KerberosLogin | None:
         """The default user's principal, keytab, krb5.conf and variables; None without Kerberos."""
         return self.login().kerberos
+
+    @property
+    def oauth(self) -> IdentityProvider:
+        """The identity provider, which gives out tokens and can be stopped. It needs `oauth=True`."""
+        self.brokers  # noqa: B018 - raises if not started
+        if self._security.provider is None:
+            raise RuntimeError("there is no identity provider; pass oauth=True")
+        return self._security.provider
 
     @property
     def confluent_config(self) -> dict[str, Any]:
@@ -818,11 +852,14 @@ class KafkaBase:
         variables = {
             f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in login.confluent_config.items()
         }
+        for_java = ""
         if user := login.kerberos:
-            for_java = (
-                f'{os.environ.get("JAVA_TOOL_OPTIONS", "")} "-Djava.security.krb5.conf={user.krb5_conf}"'
-            )
-            variables |= user.environment | {"JAVA_TOOL_OPTIONS": for_java.lstrip()}
+            variables |= user.environment
+            for_java = f'"-Djava.security.krb5.conf={user.krb5_conf}"'
+        elif self._security.oauth:
+            for_java = f"-D{ALLOWED_URLS}={self.oauth.token_url}"
+        if for_java:
+            variables["JAVA_TOOL_OPTIONS"] = f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} {for_java}".lstrip()
         if self._has_registry:
             variables["SCHEMA_REGISTRY_URL"] = self.schema_registry_url
         return variables
@@ -889,9 +926,11 @@ class KafkaBase:
         """Start a fresh `report`. Call this between tests that share a broker.
 
         The next report omits earlier errors, and lists the topics that are used from now on before the
-        others.
+        others. With Kerberos, the cached tickets of earlier tests are deleted too.
         """
         self._used.clear()
+        if self._security.realm is not None:
+            self._security.realm.delete_tickets()
         for node in self.brokers:
             node._clear_report()
 

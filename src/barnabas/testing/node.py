@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
-from barnabas.system.sockets import is_free, reserve_port
+from barnabas.system.sockets import is_free, reserve_loopback_port, reserve_port
 from barnabas.testing.faults import Faults
 from barnabas.testing.node_settings import HOST, changed_settings, config_texts, of_service_listener
 from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, now_s, wait_while
@@ -31,9 +31,9 @@ def _working_directory() -> str:
         return "/"
 
 
-def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
+def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST, *, has_ipv6: bool = False) -> int:
     try:
-        return reserve_port(cleanup, host, port)
+        return reserve_loopback_port(cleanup, port) if has_ipv6 else reserve_port(cleanup, host, port)
     except OSError as error:
         raise StartupError(f"cannot listen on port {port}: {error.strerror}") from None
 
@@ -79,11 +79,18 @@ class Node:
     """
 
     def __init__(
-        self, node_id: int, root: Path, cleanup: ExitStack, on_change: Callable[[Node], None], port: int = 0
+        self,
+        node_id: int,
+        root: Path,
+        cleanup: ExitStack,
+        on_change: Callable[[Node], None],
+        port: int = 0,
+        *,
+        has_ipv6: bool = False,
     ) -> None:
-        self.node_id = node_id
-        self.port, self._internal_port = claim_port(cleanup, port), claim_port(cleanup)
-        self._service_port = claim_port(cleanup)
+        self.node_id, self._has_ipv6 = node_id, has_ipv6
+        self.port, self._internal_port = claim_port(cleanup, port, has_ipv6=has_ipv6), claim_port(cleanup)
+        self._service_port = claim_port(cleanup, has_ipv6=has_ipv6)
         self.data_dir = root / str(node_id)
         self.log_dirs = [self.data_dir]
         self.faults = Faults(lambda: [self])
@@ -258,6 +265,7 @@ class Node:
                 "data_dir": str(self.data_dir),
                 "log": str(self._log_path),
                 "web_ports": ports,
+                "ipv6_ports": [self.port, self._service_port] if self._has_ipv6 else [],
                 "container": self._container,
                 "cwd": _working_directory(),
                 "environ": dict(os.environ),

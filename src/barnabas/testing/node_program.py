@@ -8,13 +8,13 @@ import re
 import socket
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from typing import IO, Any, Final
 
-from barnabas.config.settings import load_settings
+from barnabas.config.settings import Settings, load_settings
 from barnabas.config.sources import SettingsError, SettingSource
 from barnabas.config.status import APPLIED
 from barnabas.protocol import messages
@@ -69,6 +69,18 @@ def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: thread
     os._exit(1)
 
 
+def _settings_of(order: Mapping[str, Any]) -> Settings:
+    settings = load_settings(
+        environ={key: text for key, text in os.environ.items() if not re.match(_SETTING_VARIABLES, key)},
+        overrides=[f"{key}={value}" for key, value in order["config"].items()],
+        container=order["container"],
+        data_dir=(order["data_dir"], SettingSource("barnabas.testing")),
+        is_temporary=True,
+    )
+    settings.accepts_unsigned_tokens = True
+    return settings
+
+
 def run(channel: socket.socket) -> None:
     """Run a broker or controller in this process, and return when it has stopped.
 
@@ -114,13 +126,7 @@ def run(channel: socket.socket) -> None:
 
     stopping = threading.Event()
     try:
-        settings = load_settings(
-            environ={key: text for key, text in os.environ.items() if not re.match(_SETTING_VARIABLES, key)},
-            overrides=[f"{key}={value}" for key, value in order["config"].items()],
-            container=order["container"],
-            data_dir=(order["data_dir"], SettingSource("barnabas.testing")),
-            is_temporary=True,
-        )
+        settings = _settings_of(order)
         server = (
             ControllerServer(settings)
             if settings.is_controller_only
@@ -132,6 +138,7 @@ def run(channel: socket.socket) -> None:
             server.recent.restore(order["recent"])
         if isinstance(server, FaultBroker):
             server.leniencies.test_defaults = order.get("test_defaults", ())
+            server.ipv6_ports = order.get("ipv6_ports", ())
             server.resume_trial(order["rules"], order["requests"] or {}, order["history"])
         threading.Thread(target=_run_commands, args=(reader, lambda: server, stopping), daemon=True).start()
         web = start()

@@ -9,12 +9,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.security.client_config import JAVA_TOKEN_CLASSES
 from barnabas.system.extras import install_hint
 from barnabas.testing import arguments
 
 if TYPE_CHECKING:
     import trustme
 
+    from barnabas.testing.identity_provider import IdentityProvider
     from barnabas.testing.realm import KerberosLogin, Realm
 
 HOST: Final = "127.0.0.1"
@@ -34,6 +36,9 @@ USERNAME: Final = "test"
 PASSWORD: Final = "test-secret"
 PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+ALLOWED_URLS: Final = "org.apache.kafka.sasl.oauthbearer.allowed.urls"
+"""The Java system property that must list a token endpoint before Kafka's client asks it."""
+_OAUTH_CLASSES: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearer"
 
 DEFAULTS: Final = {
     "offsets.topic.num.partitions": 1,
@@ -118,6 +123,11 @@ def of_service_listener(config: Mapping[str, object]) -> dict[str, object]:
     return {own + key.removeprefix(prefix): value for key, value in config.items() if key.startswith(prefix)}
 
 
+def check_oauth_user(name: str) -> None:
+    if not (0 < len(name) <= 255 and name.isprintable() and name == name.strip()):
+        raise ValueError(f"{name[:255]!r} cannot be an OAuth user; use up to 255 printable characters")
+
+
 def _login_module(mechanism: str) -> str:
     name = "plain.Plain" if mechanism == "PLAIN" else "scram.Scram"
     return f"org.apache.kafka.common.security.{name}LoginModule required"
@@ -180,20 +190,28 @@ class Security:
     client_files: ClientFiles | None = None
     kerberos: bool = False
     realm: Realm | None = None
+    oauth: bool = False
+    provider: IdentityProvider | None = None
 
     def __post_init__(self) -> None:
         if self.protocol not in PROTOCOLS:
             raise ValueError(f"security must be one of {', '.join(PROTOCOLS)}, not {self.protocol!r}")
         if self.mechanism not in (None, *MECHANISMS):
-            raise ValueError(f"sasl_mechanism must be one of {', '.join(MECHANISMS)}, not {self.mechanism!r}")
+            raise ValueError(
+                f"sasl_mechanism must be one of {', '.join(MECHANISMS)}, not {self.mechanism!r}; "
+                "the arguments oauth and kerberos turn on OAUTHBEARER and GSSAPI"
+            )
         if self.mutual_tls and not self.protocol.endswith("SSL"):
             raise ValueError(f"mutual_tls needs security='SSL' or 'SASL_SSL', not {self.protocol!r}")
-        if self.kerberos:
+        if self.kerberos and self.oauth:
+            raise ValueError("kerberos cannot be combined with oauth")
+        if self.kerberos or self.oauth:
             if self.mechanism or not self.protocol.startswith("SASL"):
                 raise ValueError(
-                    "kerberos needs security='SASL_PLAINTEXT' or 'SASL_SSL', and no sasl_mechanism"
+                    f"{'kerberos' if self.kerberos else 'oauth'} needs security='SASL_PLAINTEXT' or "
+                    "'SASL_SSL', and no sasl_mechanism"
                 )
-            self.mechanism = "GSSAPI"
+            self.mechanism = "GSSAPI" if self.kerberos else "OAUTHBEARER"
         elif self.protocol.startswith("SASL"):
             self.mechanism = self.mechanism or "PLAIN"
         elif self.mechanism:
@@ -243,13 +261,16 @@ class Security:
                 service
             )
             config["java.security.krb5.conf"] = service.krb5_conf
+        if self.provider is not None:
+            key = f"listener.name.{self.protocol.lower()}.oauthbearer.sasl.server.callback.handler.class"
+            config |= self.provider._broker_settings() | {key: f"{_OAUTH_CLASSES}ValidatorCallbackHandler"}
         return config
 
     def client_config(
         self, servers: str, *, librdkafka: bool, username: str = USERNAME, password: str = PASSWORD
     ) -> dict[str, Any]:
         """Return a client's connection settings, under librdkafka's or kafka-python's names for them."""
-        files, has_password = self.client_files, self.mechanism and not self.kerberos
+        files, has_password = self.client_files, self.mechanism in MECHANISMS
         rows: tuple[tuple[str, str, object], ...] = (
             ("bootstrap.servers", "bootstrap_servers", servers),
             ("security.protocol", "security_protocol", self.protocol),
@@ -269,6 +290,13 @@ class Security:
                     ("sasl.kerberos.keytab", "", user.keytab),
                     ("sasl.kerberos.min.time.before.relogin", "", "0"),  # it need not run kinit
                 )
+        if self.provider is not None and librdkafka:
+            rows += (
+                ("sasl.oauthbearer.method", "", "oidc"),
+                ("sasl.oauthbearer.token.endpoint.url", "", self.provider.token_url),
+                ("sasl.oauthbearer.client.id", "", username),
+                ("sasl.oauthbearer.client.secret", "", password),
+            )
         return {dotted if librdkafka else keyword: value for dotted, keyword, value in rows if value}
 
 
@@ -306,14 +334,23 @@ class Login:
     @property
     def kafka_python_config(self) -> dict[str, Any]:
         """Keyword arguments for kafka-python."""
-        return self._config(librdkafka=False)
+        return self._config(librdkafka=False) | self._token_provider(is_async=False)
+
+    def _token_provider(self, *, is_async: bool) -> dict[str, Any]:
+        if self.security.provider is None or not self.is_for_this_process:
+            return {}
+        from barnabas.testing import token_providers  # noqa: PLC0415 - slow to import
+
+        make = token_providers.for_aiokafka if is_async else token_providers.for_kafka_python
+        tokens = make(self.security.provider.token_url, self.username, self.password)
+        return {"sasl_oauth_token_provider": tokens}
 
     @property
     def aiokafka_config(self) -> dict[str, Any]:
         """Keyword arguments for aiokafka."""
         import ssl  # noqa: PLC0415 - slow to import
 
-        config = self.kafka_python_config
+        config = self._config(librdkafka=False) | self._token_provider(is_async=True)
         if "ssl_cafile" in config:
             config["ssl_context"] = ssl.create_default_context(cafile=config.pop("ssl_cafile"))
         if "ssl_certfile" in config:
@@ -331,6 +368,12 @@ class Login:
         if user := self.kerberos:
             config |= {"sasl.mechanism": "GSSAPI", "sasl.kerberos.service.name": user.service_name}
             config["sasl.jaas.config"] = _kerberos_module(user)
+        elif provider := self.security.provider:
+            credentials = f"clientId={_quoted(self.username)} clientSecret={_quoted(self.password)}"
+            config["sasl.mechanism"] = "OAUTHBEARER"
+            config["sasl.jaas.config"] = f"{_OAUTH_CLASSES}LoginModule required {credentials};"
+            config |= JAVA_TOKEN_CLASSES
+            config["sasl.oauthbearer.token.endpoint.url"] = provider.token_url
         elif mechanism := self.security.mechanism:
             credentials = f"username={_quoted(self.username)} password={_quoted(self.password)}"
             config["sasl.mechanism"] = mechanism

@@ -146,6 +146,15 @@ class Realm:
                 self._logins[user] = KerberosLogin(f"{user}@{self.name}", keytab, conf, SERVICE, variables)
             return self._logins[user]
 
+    def delete_tickets(self) -> None:
+        """Delete the ticket caches. Clients get new tickets with their keytabs.
+
+        librdkafka runs `kinit` for the principal in its settings, which puts that user into the cache of the
+        environment's user. Every later client would then log in as that user.
+        """
+        for cache in self.directory.glob("*.tickets"):
+            cache.unlink(missing_ok=True)
+
     @contextmanager
     def serving(self) -> Iterator[Realm]:
         """Run the KDC. It is a child of the fork server, so it ends with this process."""
@@ -198,6 +207,7 @@ class _SharedRealm:
             yield realm
         finally:
             with self._lock:
+                realm.delete_tickets()
                 self._users -= realm is self._realm
                 if not self._users:
                     self._running.close()

@@ -158,6 +158,7 @@ class RecentTraffic:
     def __init__(self) -> None:
         self.errors: dict[str, int] = {}
         self.leniencies: dict[str, None] = {}
+        self.logins: dict[str, None] = {}
         self.used = Used()
         self._readers: dict[tuple[object, str, int], _Reader] = {}
         """The fetch state by connection, topic and partition, with the most recently changed last."""
@@ -177,8 +178,8 @@ class RecentTraffic:
     def state(self, image: MetadataImage) -> dict[str, Any]:
         """Return the clients' recent activity as JSON values, for a failure report.
 
-        It consists of their errors, their fetches, the topics and groups that they used, and the cases in
-        which this broker was more lenient than Apache Kafka.
+        It consists of their logins, errors and fetches, the topics and groups that they used, and the cases
+        in which this broker was more lenient than Apache Kafka.
         """
         for name in list(self._topic_ids):
             self._check_topic(name, image)
@@ -187,6 +188,7 @@ class RecentTraffic:
             "fetches": list(self.fetches.values()),
             "used": self.used.now,
             "leniencies": list(self.leniencies),
+            "logins": list(self.logins),
         }
 
     def restore(self, state: Mapping[str, Any]) -> None:
@@ -196,6 +198,7 @@ class RecentTraffic:
         """
         self.errors, self.used.now = state["errors"], state["used"]
         self.leniencies = dict.fromkeys(state.get("leniencies", ()))
+        self.logins = dict.fromkeys(state.get("logins", ()))
         for number, fields in enumerate(state["fetches"]):
             reader = _Reader(**fields)
             partition = reader.query["topic"], reader.query["partition"]
@@ -208,7 +211,7 @@ class RecentTraffic:
 
         The recorded fetches of open connections are kept.
         """
-        self.errors, self.leniencies, self._positions = {}, {}, {}
+        self.errors, self.leniencies, self.logins, self._positions = {}, {}, {}, {}
         self.used.clear()
         self._forget_closed()
 
@@ -231,6 +234,10 @@ class RecentTraffic:
             self._positions = {key: end for key, end in self._positions.items() if key[1] != name}
             for key, reader in self._readers.items():
                 reader.is_deleted |= key[1] == name
+
+    def note_login(self, client_id: str, principal: str) -> None:
+        if principal != "User:ANONYMOUS":
+            keep(self.logins, f"{client_id!r} as {principal}", None)
 
     def note_request(self, request: Struct, image: MetadataImage) -> None:
         for name in topics_in(request, image):

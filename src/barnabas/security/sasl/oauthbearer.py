@@ -1,6 +1,7 @@
 """OAUTHBEARER (RFC 7628, KIP-255). The server accepts and ignores extensions (KIP-342)."""
 
 import re
+import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
@@ -15,7 +16,9 @@ from barnabas.security.sasl.exchange import (
 )
 
 if TYPE_CHECKING:
+    from barnabas.base.clock import Clock
     from barnabas.security.tokens import TokenValidator
+    from barnabas.security.unsigned_tokens import UnsignedValidator
 
 _EXTENSIONS: Final = r"(?:(?!auth=)[A-Za-z]+=[ -~\t\r\n]+\x01)*"
 _MESSAGE: Final = re.compile(
@@ -25,10 +28,14 @@ _REJECTION: Final = '{"status":"invalid_token"}'
 
 
 class OAuthBearerServer(ServerExchange):
-    """The server's side of a login. A bad token gets an error challenge, and any reply then fails."""
+    """The server's side of a login. A bad token gets an error challenge, and any reply then fails.
 
-    def __init__(self, validator: "TokenValidator") -> None:
-        self._validator = validator
+    Args:
+        clock: the broker's, which a test may have advanced. Tokens go by the system's time, as clients do.
+    """
+
+    def __init__(self, validator: "TokenValidator | UnsignedValidator", clock: "Clock | None" = None) -> None:
+        self._validator, self._clock = validator, clock
 
     def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:
         found = _MESSAGE.match(message)
@@ -45,6 +52,8 @@ class OAuthBearerServer(ServerExchange):
         except AuthenticationError as error:
             self.failure = str(error)
             return _REJECTION
+        if self._clock is not None:
+            self.expires_ms += self._clock.wall_ms() - int(time.time() * 1000)
         check_authorization_id(unescape_name(found["authzid"]), user)
         self.user = user
         return ""

@@ -16,3 +16,13 @@ test("Kerberos", async (t) => {
   execFileSync("npx", ["--no", "--", "barnabas", "produce", "orders", ...options], { input: "one\n" });
   assert.equal((await kafka.records("orders")).length, 1);
 });
+
+test("the variables last until the last broker closes", async () => {
+  process.env.KRB5_CONFIG = "mine";
+  const before = { ...process.env };
+  const [first, second] = [await startBroker({ kerberos: true }), await startBroker({ kerberos: true })];
+  await Promise.all([first.close(), first.close()]);
+  assert.equal(process.env.KRB5CCNAME, second.kerberos.environment.KRB5CCNAME);
+  await second.close();
+  assert.deepEqual({ ...process.env }, before);
+});

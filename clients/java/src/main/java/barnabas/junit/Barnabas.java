@@ -70,6 +70,9 @@ public @interface Barnabas {
   /** Whether to start a Kerberos realm, whose keytabs the client settings then use. */
   boolean kerberos() default false;
 
+  /** Whether to start an identity provider, whose token endpoint the client settings then use. */
+  boolean oauth() default false;
+
   /** The path of a TOML file with topics, records, users and ACLs. */
   String seed() default "";
 

@@ -23,8 +23,11 @@ import java.util.concurrent.atomic.AtomicInteger;
  * cluster, use {@link #nodes} or {@link #leader}.
  */
 public final class TestBroker extends Node implements AutoCloseable {
+  private static final String TOKEN_URL = "sasl.oauthbearer.token.endpoint.url";
+
   private final JsonObject started;
   private final double timeoutSeconds;
+  private final String tokenUrl;
   private final AtomicBoolean closed = new AtomicBoolean();
 
   /** Those of its annotations, or null if it is from a builder. */
@@ -47,6 +50,10 @@ public final class TestBroker extends Node implements AutoCloseable {
     if (started.get("kerberos") instanceof JsonObject kerberos) {
       System.setProperty("java.security.krb5.conf", kerberos.get("krb5_conf").getAsString());
     }
+    tokenUrl = (String) clientConfig().get(TOKEN_URL);
+    if (tokenUrl != null) {
+      IdentityProvider.setAllowed(tokenUrl, true);
+    }
   }
 
   /** Returns a builder for a broker that lasts until it is closed or the JVM exits. */
@@ -64,7 +71,7 @@ public final class TestBroker extends Node implements AutoCloseable {
     return config(started);
   }
 
-  /** Returns {@link #clientConfig()} for a declared user, or with Kerberos for any name. */
+  /** Returns {@link #clientConfig()} for a declared user, or with Kerberos or OAuth for any name. */
   public Map<String, Object> clientConfig(String user) {
     return config(send("login", Map.of("user", user)).getAsJsonObject());
   }
@@ -78,10 +85,21 @@ public final class TestBroker extends Node implements AutoCloseable {
     return Path.of(login.getAsJsonObject("kerberos").get("keytab").getAsString());
   }
 
+  /** Returns the identity provider, which gives out tokens and can be stopped. */
+  public IdentityProvider oauth() {
+    if (tokenUrl == null) {
+      throw new IllegalStateException("there is no identity provider; set oauth = true");
+    }
+    return new IdentityProvider(this);
+  }
+
   private static Map<String, Object> config(JsonObject login) {
     Map<String, Object> config = new HashMap<>();
     for (var entry : login.getAsJsonObject("java_config").entrySet()) {
       config.put(entry.getKey(), entry.getValue().getAsString());
+    }
+    if (config.containsKey(TOKEN_URL) && !IdentityProvider.hasJackson()) {
+      config.put("sasl.login.callback.handler.class", "barnabas.junit.TokenHandler");
     }
     return config;
   }
@@ -286,6 +304,9 @@ public final class TestBroker extends Node implements AutoCloseable {
   @Override
   public void close() {
     if (!closed.getAndSet(true)) {
+      if (tokenUrl != null) {
+        IdentityProvider.setAllowed(tokenUrl, false);
+      }
       send("close", Map.of());
     }
   }
@@ -355,6 +376,11 @@ public final class TestBroker extends Node implements AutoCloseable {
     /** Starts a Kerberos realm, and sets the system property {@code java.security.krb5.conf}. */
     public Builder kerberos() {
       return argument("kerberos", true);
+    }
+
+    /** Starts an identity provider, and has clients log in with OAUTHBEARER. See {@link TestBroker#oauth()}. */
+    public Builder oauth() {
+      return argument("oauth", true);
     }
 
     /** Adds a SASL user. */

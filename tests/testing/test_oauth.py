@@ -1,0 +1,253 @@
+"""`oauth=True` gives a test an identity provider, and clients that can log in."""
+
+import asyncio
+import json
+import os
+import random
+import socket
+import subprocess
+import sys
+import time
+from base64 import b64encode
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
+
+import aiokafka
+import confluent_kafka
+import freezegun
+import jwt
+import psutil
+import pytest
+from kafka import KafkaAdminClient, KafkaProducer
+
+from barnabas.protocol import messages as m
+from barnabas.security.errors import AuthenticationError
+from barnabas.security.sasl.client import Credentials
+from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.testing.control import Control
+from harness.security import log_in
+from harness.waiting import wait_until
+from harness.wire import Wire
+
+USERS = {"alice": {"password": "a+b %20:é", "acls": [{"operations": ["describe"], "topic": "hers"}]}}
+GRANT = "grant_type=client_credentials"
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with KafkaBroker(oauth=True, users=USERS, topics=["hers", "other"]) as started:
+        yield started
+
+
+@pytest.fixture
+def kafka(shared):
+    shared.clear_report()
+    yield shared
+    shared.recover()
+
+
+def confluent(login):
+    return confluent_kafka.Producer(login.confluent_config).list_topics(timeout=60).topics
+
+
+def kafka_python(login):
+    with closing(KafkaAdminClient(**login.kafka_python_config)) as admin:
+        return admin.list_topics()
+
+
+def aio_kafka(login):
+    async def topics():
+        async with aiokafka.AIOKafkaProducer(**login.aiokafka_config) as producer:
+            return (await producer.client.fetch_all_metadata()).topics()
+
+    return asyncio.run(topics())
+
+
+def visible_with(kafka, token):
+    with Wire(kafka.brokers[0].port) as wire:
+        log_in(wire, Credentials("OAUTHBEARER", token=lambda: token))
+        return sorted(topic.name for topic in wire.ask(m.MetadataRequest(topics=None), 12).topics)
+
+
+def ask(url, body=None, **headers):
+    parts = urlsplit(url)
+    with closing(HTTPConnection(parts.netloc, timeout=60)) as connection:
+        connection.request("GET" if body is None else "POST", parts.path, body, headers)
+        response = connection.getresponse()
+        return response.status, json.loads(response.read())
+
+
+@pytest.mark.parametrize("client", [confluent, kafka_python, aio_kafka])
+def test_the_client_settings_log_in_as_any_user(kafka, client):
+    seen = {user: sorted(client(kafka.login(user))) for user in ("test", "alice", "a.stranger@example.org")}
+    assert list(seen.values()) == [["hers", "other"], ["hers"], []]
+    assert all(f"' as User:{user}\n" in kafka.report() for user in seen)
+
+
+@pytest.mark.extended
+def test_the_client_settings_work_in_a_cluster_with_tls():
+    with KafkaCluster(2, oauth=True, mutual_tls=True, topics={"orders": 2}) as cluster:
+        assert [list(client(cluster)) for client in (confluent, kafka_python, aio_kafka)] == [["orders"]] * 3
+
+
+def test_a_token_is_valid_for_its_lifetime_whatever_clock_the_test_changes():
+    with KafkaBroker(oauth=True, topics=["orders"]) as kafka:
+        with freezegun.freeze_time("2001-01-01"):
+            token = kafka.oauth.token("bob", 600)
+        assert 590 < jwt.decode(token, options={"verify_signature": False})["exp"] - time.time() <= 601
+        kafka.faults.advance_clock(86_400)
+        assert visible_with(kafka, token) == ["orders"]
+        with pytest.raises(AuthenticationError):
+            visible_with(kafka, kafka.oauth.token("bob", 0))
+        assert "ExpiredSignatureError" in kafka.report()
+
+
+def test_another_brokers_token_is_refused(kafka):
+    with KafkaBroker(oauth=True) as other, pytest.raises(AuthenticationError):
+        visible_with(kafka, other.oauth.token())
+
+
+def test_a_stopped_endpoint_refuses_connections_while_its_tokens_stay_valid_through_a_restart(kafka):
+    token = kafka.oauth.token("alice")
+    with kafka.oauth.stop():
+        with pytest.raises(ConnectionRefusedError):
+            ask(kafka.oauth.token_url, GRANT)
+        kafka.restart()
+        assert visible_with(kafka, token) == ["hers"]
+    assert ask(kafka.oauth.token_url, GRANT)[0] == 401
+    kafka.oauth.stop()
+    kafka.oauth.set_token_lifetime(5)
+    kafka.recover()
+    granted = ask(kafka.oauth.token_url, f"{GRANT}&client_id=test&client_secret=test-secret")[1]
+    assert granted["expires_in"] == 3600
+
+
+@pytest.mark.extended
+def test_producers_outlive_their_tokens(kafka):
+    kafka.oauth.set_token_lifetime(2)
+    before, sent, end_s = len(kafka.records("other")), 0, time.monotonic() + 6
+    librdkafka = confluent_kafka.Producer(kafka.confluent_config | {"enable.idempotence": True})
+    with closing(KafkaProducer(**kafka.kafka_python_config)) as python:
+        while time.monotonic() < end_s:
+            librdkafka.produce("other", b"v")
+            python.send("other", b"v").get(60)
+            assert librdkafka.flush(60) == 0
+            sent += 2
+    assert len(kafka.records("other")) == before + sent
+
+
+def test_a_python_client_keeps_its_token_through_an_outage_until_it_expires(kafka):
+    lasting, brief = (kafka.kafka_python_config["sasl_oauth_token_provider"] for _ in range(2))
+    token = lasting.token()
+    kafka.oauth.set_token_lifetime(1)
+    brief.token()
+    kafka.oauth.stop()
+
+    def has_failed():
+        with suppress(ConnectionError):
+            return not brief.token()
+        return True
+
+    wait_until(has_failed, "the token's end")
+    assert lasting.token() == token
+
+
+def test_an_application_can_check_a_token_with_the_key_set(kafka):
+    form = f"{GRANT}&client_id=shop&client_secret=test-secret&scope=read+write"
+    token = ask(kafka.oauth.token_url, form)[1]["access_token"]
+    (key,) = jwt.PyJWKSet.from_dict(ask(kafka.oauth.jwks_url)[1]).keys
+    claims = jwt.decode(token, key.key, ["ES256"], audience=kafka.oauth.audience, issuer=kafka.oauth.issuer)
+    assert (claims["sub"], claims["scope"]) == ("shop", "read write")
+
+
+@pytest.mark.parametrize(
+    ("body", "basic", "status", "error"),
+    [
+        (GRANT, "alice:a%2Bb+%2520%3A%C3%A9", 200, None),
+        (GRANT, "alice:test-secret", 401, "invalid_client"),
+        (GRANT, ":test-secret", 401, "invalid_client"),
+        (GRANT, "a\nb:test-secret", 400, "invalid_request"),
+        ("grant_type=password", "test:test-secret", 400, "unsupported_grant_type"),
+    ],
+)
+def test_the_endpoint_grants_only_client_credentials(kafka, body, basic, status, error):
+    found = ask(kafka.oauth.token_url, body, Authorization=f"Basic {b64encode(basic.encode()).decode()}")
+    assert (found[0], found[1].get("error")) == (status, error)
+
+
+def test_damaged_requests_and_a_silent_peer_harm_nobody(kafka, capfd):
+    address = "127.0.0.1", urlsplit(kafka.oauth.token_url).port
+    request = (
+        f"POST /token HTTP/1.1\r\nAuthorization: Basic dGVzdDp0ZXN0LXNlY3JldA==\r\n"
+        f"Content-Length: {len(GRANT)}\r\n\r\n{GRANT}"
+    ).encode()
+    chance = random.Random(1)
+    with socket.create_connection(address):
+        for _ in range(200):
+            damaged = bytearray(request)
+            damaged[chance.randrange(len(damaged))] = chance.randrange(256)
+            with socket.create_connection(address, 60) as peer, suppress(ConnectionError):
+                peer.sendall(damaged)
+                peer.shutdown(socket.SHUT_WR)
+                peer.makefile("rb").read()
+        assert ask(kafka.oauth.token_url, "", **{"Content-Length": str(2**40)})[0] == 400
+        assert sorted(kafka_python(kafka)) == ["hers", "other"]
+    assert "Traceback" not in capfd.readouterr().err
+
+
+def test_the_endpoint_is_on_loopback_and_ends_with_its_broker():
+    def listening():
+        return {one.laddr for one in psutil.Process().net_connections() if one.status == "LISTEN"}
+
+    before = listening()
+    with KafkaBroker(oauth=True) as kafka:
+        provider = kafka.oauth
+        assert listening() - before == {("127.0.0.1", urlsplit(provider.token_url).port)}
+    provider.start()
+    assert listening() == before
+
+
+def test_the_test_server_offers_it_as_json():
+    control = Control()
+    started = control.call("start", {"oauth": True})
+    handle = {"broker": started["broker"]}
+    try:
+        results = [started, control.call("kafka_python_config", dict(handle))]
+        assert "OAUTHBEARER" in json.dumps(results)
+        token = control.call("oauth.token", handle | {"user": "bob", "lifetime": 5})
+        assert jwt.decode(token, options={"verify_signature": False})["sub"] == "bob"
+        assert control.call("oauth.stop", dict(handle)) is None
+    finally:
+        control.call("close", handle)
+
+
+@pytest.mark.extended
+def test_run_gives_its_command_a_login_without_warnings():
+    barnabas = f"{sys.executable} -m barnabas"
+    script = f'{barnabas} topics list && echo "$JAVA_TOOL_OPTIONS"'
+    line = [*barnabas.split(), "run", "--oauth", "--topic", "tea", "--", "sh", "-c", script]
+    variables = os.environ | {"JAVA_TOOL_OPTIONS": "-Dmine=1"}
+    done = subprocess.run(line, text=True, capture_output=True, check=True, env=variables)
+    assert done.stdout.startswith("tea\n-Dmine=1 -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=http://127")
+    assert done.stderr == ""
+
+
+@pytest.mark.extended
+def test_the_schema_registry_takes_a_token():
+    with KafkaBroker(oauth=True, schema_registry=True) as kafka:
+        url = f"{kafka.schema_registry_url}/subjects"
+        assert ask(url)[0] == 401
+        assert ask(url, Authorization=f"Bearer {kafka.oauth.token()}") == (200, [])
+
+
+@pytest.mark.parametrize("more", [{"security": "SSL"}, {"sasl_mechanism": "PLAIN"}, {"kerberos": True}])
+def test_an_option_that_cannot_work_with_oauth_is_refused(more):
+    with pytest.raises(ValueError, match="oauth"):
+        KafkaBroker(oauth=True, **more)
+
+
+@pytest.mark.parametrize("arguments", [("",), (" bob",), ("bob", -1), ("bob", float("inf")), ("bob", "1")])
+def test_a_token_with_a_wrong_argument_is_refused(kafka, arguments):
+    with pytest.raises(ValueError, match=r"user|lifetime"):
+        kafka.oauth.token(*arguments)
