@@ -36,7 +36,7 @@ class Tokens(AbstractTokenProvider):
 
 def place_order(kafka, tokens):
     async def send():
-        config = kafka.aiokafka_config | {"sasl_oauth_token_provider": tokens}
+        config = kafka.aiokafka_config | {"sasl_oauth_token_provider": tokens, "request_timeout_ms": 5000}
         producer = AIOKafkaProducer(**config)
         try:
             await producer.start()

@@ -58,6 +58,8 @@ export interface BrokerOptions {
   oauth?: boolean;
   /** Of the first node. By default each gets a free one. */
   port?: number;
+  /** Also listens on ::1, for clients that are given `localhost`. */
+  ipv6?: boolean;
   /** HOST[:PORT] by which containers reach this machine. This listener is open to the network. */
   containerListener?: string;
   /** Uses Kafka's defaults, waits and errors where test brokers are more lenient. */
@@ -105,7 +107,7 @@ type Sasl<Mechanism> = Mechanism extends string
 /** It has no user and no password. They are declared so that code which reads them from any `sasl` compiles. */
 interface OAuthSasl {
   mechanism: "oauthbearer";
-  oauthBearerProvider: () => Promise<{ value: string }>;
+  oauthBearerProvider: () => Promise<{ value: string; principal: string; lifetime: number }>;
   username: never;
   password: never;
 }

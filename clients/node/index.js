@@ -240,7 +240,10 @@ async function requestToken(config) {
     }),
   });
   if (!response.ok) throw new Error(`the token endpoint responded with ${response.status}`);
-  return { value: /** @type {any} */ (await response.json()).access_token };
+  const granted = /** @type {any} */ (await response.json());
+  // Confluent's client also needs the user, and the token's end in ms since 1970.
+  const lifetime = Date.now() + granted.expires_in * 1000;
+  return { value: granted.access_token, principal: config["sasl.oauthbearer.client.id"], lifetime };
 }
 
 /** @param {Call} call @returns {Promise<api.IdentityProvider>} */

@@ -107,6 +107,9 @@ def test_a_client_that_runs_kinit_for_another_user_does_not_change_the_next_test
             check=True,
         )
         assert "Logins:\n  'rdkafka' as User:alice\n" in kafka.report()
+        KafkaBroker(kerberos=True).start().close()  # another broker's end changes nothing for this test
+        topics(kafka)
+        assert "User:test" not in kafka.report()
         if is_shared:
             kafka.clear_report()
         else:

@@ -170,7 +170,7 @@ def java(user):
 
 @pytest.fixture(scope="module")
 def go(user):
-    folder = user.project("go")
+    folder = user.project("go", "go-example")  # Go ignores a go.mod in ~/go, which is its GOPATH
     assert re.search(r"ok\s+example/orders", user.run(commands("Go"), folder))
     proxy = commands("Go").splitlines()[0]
     user.run(f"{proxy}; go test -c -o start", folder)

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import multiprocessing
 import os
 import random
 import socket
@@ -21,7 +22,10 @@ import psutil
 import pytest
 from kafka import KafkaAdminClient, KafkaProducer
 
+from barnabas.client.connection import Connection
+from barnabas.net.listener import _has_ipv6
 from barnabas.protocol import messages as m
+from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.client import Credentials
 from barnabas.testing import KafkaBroker, KafkaCluster
@@ -208,6 +212,49 @@ def test_the_endpoint_is_on_loopback_and_ends_with_its_broker():
     assert listening() == before
 
 
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_neither_a_forked_child_nor_an_inner_block_keeps_the_endpoint_from_stopping(kafka):
+    context = multiprocessing.get_context("fork")
+    has_started, may_end = context.Event(), context.Event()
+    child = context.Process(target=lambda: (kafka.oauth.stop(), has_started.set(), may_end.wait(60)))
+    child.start()
+    try:
+        assert has_started.wait(60)
+        with kafka.oauth.stop():
+            with kafka.oauth.stop():
+                pass
+            with pytest.raises(ConnectionRefusedError):
+                ask(kafka.oauth.token_url, GRANT)
+        assert ask(kafka.oauth.token_url, GRANT)[0] == 401
+    finally:
+        may_end.set()
+        child.join()
+
+
+def test_tokens_have_the_claims_that_the_config_expects():
+    names = {"expected.issuer": "https://mine", "expected.audience": "a,b", "sub.claim.name": "email"}
+    config = {f"sasl.oauthbearer.{key}": text for key, text in names.items()}
+    with KafkaBroker(oauth=True, config=config, topics=["orders"]) as kafka:
+        assert kafka_python(kafka) == ["orders"]
+        provider = kafka.oauth
+    with pytest.raises(RuntimeError, match="closed"):
+        provider.token()
+
+
+def test_a_declared_user_can_use_each_enabled_mechanism_on_both_loopback_addresses():
+    config = {"sasl.enabled.mechanisms": ["SCRAM-SHA-512", "PLAIN"]}
+    with KafkaBroker(users={"bob": "pw"}, config=config, ipv6=True) as kafka:
+        for mechanism in config["sasl.enabled.mechanisms"]:
+            security = ClientSecurity(credentials=Credentials(mechanism, "bob", "pw"))
+            for host in ["127.0.0.1", "::1"][: 1 + _has_ipv6()]:
+                with closing(
+                    Connection(
+                        host, kafka.brokers[0].port, client_id="t", software_version="1", security=security
+                    )
+                ) as one:
+                    assert one.request(3, m.MetadataRequest(topics=[])).cluster_id
+
+
 def test_the_test_server_offers_it_as_json():
     control = Control()
     started = control.call("start", {"oauth": True})
@@ -227,9 +274,10 @@ def test_run_gives_its_command_a_login_without_warnings():
     barnabas = f"{sys.executable} -m barnabas"
     script = f'{barnabas} topics list && echo "$JAVA_TOOL_OPTIONS"'
     line = [*barnabas.split(), "run", "--oauth", "--topic", "tea", "--", "sh", "-c", script]
-    variables = os.environ | {"JAVA_TOOL_OPTIONS": "-Dmine=1"}
+    mine = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:/mine"
+    variables = os.environ | {"JAVA_TOOL_OPTIONS": mine}
     done = subprocess.run(line, text=True, capture_output=True, check=True, env=variables)
-    assert done.stdout.startswith("tea\n-Dmine=1 -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=http://127")
+    assert done.stdout.startswith(f'tea\n{mine} "{mine},http://127.0.0.1:')
     assert done.stderr == ""
 
 

@@ -10,8 +10,9 @@ import json
 import math
 import secrets
 import threading
+import weakref
 from base64 import b64decode
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
@@ -21,9 +22,10 @@ from typing import Any, Final
 from urllib.parse import parse_qsl, unquote_plus
 
 from barnabas.system.extras import install_hint
+from barnabas.system.processes import after_fork
 from barnabas.system.sockets import own_address
 from barnabas.testing import arguments
-from barnabas.testing.node_settings import HOST, USERNAME, check_oauth_user
+from barnabas.testing.node_settings import HOST, USERNAME, check_oauth_user, config_texts
 
 _LIFETIME_S: Final = 3600
 _LIFETIME_S_MAX: Final = 10 * 365 * 86_400
@@ -40,15 +42,23 @@ def _lifetime(given: object, shortest_s: int) -> float:
 
 
 class IdentityProvider:
-    """The identity provider of a broker with `oauth=True`. Get it from the broker's `oauth`."""
+    """The identity provider of a broker with `oauth=True`. Get it from the broker's `oauth`.
 
-    def __init__(self, directory: Path, port: int, secret_of: Callable[[str], str]) -> None:
+    Its tokens have the issuer, audience and user claim that the broker's `config` expects.
+    """
+
+    def __init__(
+        self, directory: Path, port: int, secret_of: Callable[[str], str], config: Mapping[str, object]
+    ) -> None:
         try:
             from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415 - needs an extra
             from jwt.algorithms import ECAlgorithm  # noqa: PLC0415
         except ImportError:
             raise ImportError(f"oauth needs {install_hint('oauth')}") from None
         self._port, self._secret_of = port, secret_of
+        self._config = {
+            key.rpartition("sasl.oauthbearer.")[2]: text for key, text in config_texts(config).items()
+        }
         self._key, self._key_id = ec.generate_private_key(ec.SECP256R1()), secrets.token_hex(8)
         public = json.loads(ECAlgorithm.to_jwk(self._key.public_key()))
         self._key_set = {"keys": [public | {"kid": self._key_id, "alg": "ES256", "use": "sig"}]}
@@ -58,26 +68,27 @@ class IdentityProvider:
         self._lock = threading.Lock()
         self._server: _Server | None = None
         self._is_closed = False
+        _PROVIDERS.add(self)
 
     @property
     def issuer(self) -> str:
         """The `iss` claim of the tokens."""
-        return f"http://{HOST}:{self._port}"
+        return self._config.get("expected.issuer") or f"http://{HOST}:{self._port}"
 
     @property
     def audience(self) -> str:
         """The `aud` claim of the tokens."""
-        return "kafka"
+        return self._config.get("expected.audience", "").partition(",")[0].strip() or "kafka"
 
     @property
     def token_url(self) -> str:
         """The token endpoint. A client id is a user's name, and its secret is that user's password."""
-        return f"{self.issuer}/token"
+        return f"http://{HOST}:{self._port}/token"
 
     @property
     def jwks_url(self) -> str:
         """The key set, for an application that checks the tokens too."""
-        return f"{self.issuer}/jwks"
+        return f"http://{HOST}:{self._port}/jwks"
 
     def token(self, user: str = USERNAME, lifetime: float | None = None) -> str:
         """Return a token for any user, also while the endpoint is stopped.
@@ -86,6 +97,8 @@ class IdentityProvider:
             lifetime: in seconds; by default as the endpoint's tokens. With 0 the token has already expired.
         """
         check_oauth_user(arguments.text("user", user))
+        if not self._key_file.exists():
+            raise RuntimeError("the broker of this identity provider is closed")
         return self._sign(user, self._lifetime_s if lifetime is None else _lifetime(lifetime, 0))
 
     def set_token_lifetime(self, lifetime: float) -> None:
@@ -97,13 +110,13 @@ class IdentityProvider:
 
         Tokens that clients already have stay valid.
         """
+        stopped = ExitStack()
         with self._lock:
             if self._server is not None:
                 self._server.shutdown()
                 self._server.server_close()
                 self._server = None
-        stopped = ExitStack()
-        stopped.callback(self.start)
+                stopped.callback(self.start)
         return stopped
 
     def start(self) -> None:
@@ -140,6 +153,7 @@ class IdentityProvider:
             "iss": self.issuer,
             "aud": self.audience,
             "sub": user,
+            self._config.get("sub.claim.name", "sub"): user,
             "iat": int(now_s) - 1,
             "exp": math.ceil(now_s + lifetime_s) if lifetime_s else int(now_s),
         }
@@ -168,6 +182,20 @@ class IdentityProvider:
                     "expires_in": int(lifetime_s),
                 }
         return HTTPStatus.UNAUTHORIZED, {"error": "invalid_client"}
+
+
+_PROVIDERS: Final[weakref.WeakSet[IdentityProvider]] = weakref.WeakSet()
+
+
+def _disown() -> None:
+    """In a forked child, close the inherited sockets, which would keep a stopped endpoint listening."""
+    for provider in _PROVIDERS:
+        if provider._server is not None:
+            provider._server.socket.close()
+        provider._lock, provider._server, provider._is_closed = threading.Lock(), None, True
+
+
+after_fork(_disown)
 
 
 class _Server(ThreadingTCPServer):

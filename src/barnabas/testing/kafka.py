@@ -24,6 +24,8 @@ from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
+from barnabas.config.java_options import system_properties
+from barnabas.config.sources import texts_of
 from barnabas.protocol.releases import find_release
 from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
@@ -83,6 +85,7 @@ class Options(TypedDict, total=False):
         controller_config: settings of a cluster's controller alone.
         log_dirs: how many log directories each broker has; 1 by default.
         port: of the first broker; the others count up. By default each gets a free one.
+        ipv6: also listen on ::1, for clients that are given `localhost`. Kerberos turns it on.
         container_listener: HOST[:PORT] by which containers reach this machine. Adds a listener on all
             interfaces, which is open to the network.
         security: the protocol of the client listener; PLAINTEXT, or SASL_PLAINTEXT if there are users.
@@ -107,6 +110,7 @@ class Options(TypedDict, total=False):
     controller_config: Mapping[str, object]
     log_dirs: int
     port: int
+    ipv6: bool
     container_listener: str
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
@@ -166,6 +170,7 @@ class KafkaBase:
             raise ValueError("controller_config needs a cluster; a standalone broker takes it all in config")
         self._log_dirs = arguments.integer("log_dirs", options.get("log_dirs", 1), 1, _LOG_DIRS_MAX)
         self._port = arguments.integer("port", options.get("port") or 0, 0, PORT_MAX + 1 - self._size)
+        self._has_ipv6 = arguments.flag("ipv6", options.get("ipv6")) or kerberos
         self._container = None
         if (container := options.get("container_listener")) is not None:
             try:
@@ -276,7 +281,9 @@ class KafkaBase:
         if self._security.oauth:
             from barnabas.testing.identity_provider import IdentityProvider  # noqa: PLC0415 - slow to import
 
-            provider = self._security.provider = IdentityProvider(root, claim_port(cleanup), self._secret_of)
+            provider = self._security.provider = IdentityProvider(
+                root, claim_port(cleanup), self._secret_of, self._config
+            )
             provider.start()
             cleanup.callback(provider._close)
 
@@ -284,11 +291,12 @@ class KafkaBase:
         return self._passwords.get(user, PASSWORD)
 
     def _apply_seed(self) -> None:
-        if (mechanism := self._security.mechanism) and mechanism.startswith("SCRAM"):
-            with self._client() as client:
-                for name, password in self._passwords.items():
-                    security.set_password(client, name, mechanism, password)
-            self._wait_on_each(lambda each: self._passwords.keys() - security.list_users(each))
+        enabled = str(self._config.get("sasl.enabled.mechanisms", ""))
+        for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
+            if mechanism == self._security.mechanism:
+                self._seed_scram(mechanism, self._passwords)
+            elif mechanism in enabled and self._seed.passwords:
+                self._seed_scram(mechanism, self._seed.passwords)
         if acls := self._seed.acls:
             with self._client() as client:
                 security.create_acls(client, acls)
@@ -297,6 +305,17 @@ class KafkaBase:
             wait_while(partial(self._recreate, name, topic))
             if topic.records:
                 self._write(name, topic.records)
+
+    def _seed_scram(self, mechanism: str, passwords: Mapping[str, str]) -> None:
+        with self._client() as client:
+            for name, password in passwords.items():
+                security.set_password(client, name, mechanism, password)
+
+        def lacking(each: Cluster) -> list[str]:
+            users = security.list_users(each)
+            return [name for name in passwords if mechanism not in users.get(name, ())]
+
+        self._wait_on_each(lacking)
 
     def _recreate(self, name: str, topic: Topic) -> str | None:
         try:
@@ -369,7 +388,7 @@ class KafkaBase:
         )
         for number in range(self._size):
             node_id, port = self._first_id + number, self._port and self._port + number
-            node = Node(node_id, root, cleanup, on_change, port, has_ipv6=self._security.kerberos)
+            node = Node(node_id, root, cleanup, on_change, port, has_ipv6=self._has_ipv6)
             self._nodes.append(node)
             node._make_way = partial(self._stored.make_way, [node])
             node.log_dirs += [root / f"{node.node_id}-{more + 1}" for more in range(1, self._log_dirs)]
@@ -857,7 +876,8 @@ class KafkaBase:
             variables |= user.environment
             for_java = f'"-Djava.security.krb5.conf={user.krb5_conf}"'
         elif self._security.oauth:
-            for_java = f"-D{ALLOWED_URLS}={self.oauth.token_url}"
+            allowed = texts_of(system_properties(os.environ)).get(ALLOWED_URLS)
+            for_java = f'"-D{ALLOWED_URLS}={",".join(filter(None, [allowed, self.oauth.token_url]))}"'
         if for_java:
             variables["JAVA_TOOL_OPTIONS"] = f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} {for_java}".lstrip()
         if self._has_registry:

@@ -14,8 +14,8 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -146,14 +146,26 @@ class Realm:
                 self._logins[user] = KerberosLogin(f"{user}@{self.name}", keytab, conf, SERVICE, variables)
             return self._logins[user]
 
-    def delete_tickets(self) -> None:
+    def tickets(self) -> dict[Path, bytes]:
+        """Return the content of each ticket cache."""
+        found = {}
+        for cache in self.directory.glob("*.tickets"):
+            with suppress(FileNotFoundError):
+                found[cache] = cache.read_bytes()
+        return found
+
+    def delete_tickets(self, kept: Mapping[Path, bytes] | None = None) -> None:
         """Delete the ticket caches. Clients get new tickets with their keytabs.
 
         librdkafka runs `kinit` for the principal in its settings, which puts that user into the cache of the
         environment's user. Every later client would then log in as that user.
+
+        Args:
+            kept: an earlier result of `tickets`. A cache stays unless `kinit` has replaced it since.
         """
-        for cache in self.directory.glob("*.tickets"):
-            cache.unlink(missing_ok=True)
+        for cache, content in self.tickets().items():
+            if not (kept and cache in kept and content.startswith(kept[cache])):
+                cache.unlink(missing_ok=True)
 
     @contextmanager
     def serving(self) -> Iterator[Realm]:
@@ -203,12 +215,13 @@ class _SharedRealm:
                     running.enter_context(realm.serving())
                     self._running = running.pop_all()
             self._users += 1
+            of_other_brokers = realm.tickets()
         try:
             yield realm
         finally:
             with self._lock:
-                realm.delete_tickets()
                 self._users -= realm is self._realm
+                realm.delete_tickets(of_other_brokers if self._users else None)
                 if not self._users:
                     self._running.close()
 

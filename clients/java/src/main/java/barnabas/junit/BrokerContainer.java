@@ -74,7 +74,7 @@ public abstract class BrokerContainer<SELF extends BrokerContainer<SELF>> extend
     checkSettings();
     ContainerVariables variables = new ContainerVariables(getEnvMap());
     Startables.deepStart(getDependencies()).join();
-    TestBroker.Builder builder = TestBroker.builder();
+    TestBroker.Builder builder = TestBroker.builder().argument("ipv6", true); // localhost can be ::1
     for (String binding : getPortBindings()) {
       String[] ports = binding.replace("/tcp", "").split(":");
       checkPort(Integer.parseInt(ports[ports.length - 1]));

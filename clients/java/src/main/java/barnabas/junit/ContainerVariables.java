@@ -23,8 +23,10 @@ final class ContainerVariables {
   private static final String MECHANISMS = "sasl.enabled.mechanisms";
   private static final String PLAIN_JAAS = "plain.sasl.jaas.config";
   private static final String PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule";
+  private static final String ZOOKEEPER_AUTHORIZER = "kafka.security.authorizer.AclAuthorizer";
   private static final Pattern JAAS_OPTION =
-      Pattern.compile("([^\\s=]+)\\s*=\\s*(?:\"((?:\\\\.|[^\"\\\\])*)\"|'([^']*)'|([^\\s;]+))");
+      Pattern.compile(
+          "(?s)/\\*.*?\\*/|//[^\\r\\n]*|([^\\s=/]+)\\s*=\\s*(?:\"((?:\\\\.|[^\"\\\\])*)\"|'([^']*)'|([^\\s;/]+))");
   private static final Pattern INTERNAL_KEY =
       Pattern.compile(
           "listener\\.name\\.(broker|controller)\\..*|inter\\.broker\\.listener\\.name"
@@ -51,6 +53,11 @@ final class ContainerVariables {
   }
 
   private void read(String name, String value) {
+    if (name.endsWith("OPTS") && value.contains("java.security.auth.login.config")) {
+      Output.warn(
+          "the JAAS file in " + name + " is not read; declare its users with withBroker(b -> b.user(name, password))");
+      return;
+    }
     if (!name.startsWith("KAFKA_") || name.matches("KAFKA_(.*OPTS|.*LOG4J_.*|JMX_.*)")) {
       Output.warn("the variable " + name + " has no effect: it is not a broker setting");
       return;
@@ -65,6 +72,8 @@ final class ContainerVariables {
       checkListeners(name, value);
     } else if (key.equals("listener.security.protocol.map")) {
       readProtocol(value);
+    } else if (key.equals("authorizer.class.name") && value.strip().equals(ZOOKEEPER_AUTHORIZER)) {
+      config.put(key, "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     } else if (INTERNAL_KEY.matcher(key).matches()) {
       internalNames.add(name);
     } else if (key.startsWith(CLIENT_PREFIX)) {
@@ -150,7 +159,8 @@ final class ContainerVariables {
     String jaas = clientListener.getOrDefault(PLAIN_JAAS, "").strip();
     Matcher option = JAAS_OPTION.matcher(jaas.startsWith(PLAIN_MODULE) ? jaas : "");
     while (option.find()) {
-      if (option.group(1).startsWith("user_")) {
+      boolean isComment = option.group(1) == null;
+      if (!isComment && option.group(1).startsWith("user_")) {
         users.put(option.group(1).substring("user_".length()), valueOf(option));
       }
     }

@@ -19,7 +19,8 @@ class ContainerVariablesTest {
   private static final String CLIENT_JAAS = "KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG";
   private static final String MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required ";
   private static final String USERS =
-      MODULE + "username=\"admin\" password=\"a\"\n user_ann = \"x\\\"; user_eve=\\\"y\" user_bob=word;";
+      MODULE + "username=\"admin\" password=\"a\"\n user_ann = \"x\\\"; user_eve=\\\"y\" user_bob=word"
+          + " /* user_old=\"x\" */ // user_older=\"x\"\n;";
 
   @Test
   void theContainersOwnListenersAreAccepted() throws Exception {
@@ -61,11 +62,14 @@ class ContainerVariablesTest {
           .withEnv("KAFKA_LISTENER_NAME_PLAINTEXT_SASL_ENABLED_MECHANISMS", "PLAIN")
           .withEnv("KAFKA_LISTENER_NAME_BROKER_PLAIN_SASL_JAAS_CONFIG", MODULE + "user_peer=\"p\";")
           .withEnv(CLIENT_JAAS, USERS)
+          .withEnv("KAFKA_AUTHORIZER_CLASS_NAME", "kafka.security.authorizer.AclAuthorizer")
+          .withEnv("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", "true")
           .start();
       assertSeesOrders(login(kafka, "ann", "x\\\"; user_eve=\\\"y"));
       assertSeesOrders(login(kafka, "bob", "word"));
       assertSeesOrders(kafka.broker().clientConfig("ann"));
-      for (var stranger : List.of(login(kafka, "bob", "a"), login(kafka, "eve", "y"), login(kafka, "peer", "p"))) {
+      for (String pair : List.of("bob:a", "eve:y", "peer:p", "old:x", "older:x")) {
+        var stranger = login(kafka, pair.split(":")[0], pair.split(":")[1]);
         var failure = assertThrows(ExecutionException.class, () -> assertSeesOrders(stranger));
         assertInstanceOf(SaslAuthenticationException.class, failure.getCause());
       }
