@@ -4,7 +4,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from importlib.util import find_spec
+from importlib.machinery import PathFinder
 from pathlib import Path
 
 import pytest
@@ -39,7 +39,8 @@ def installed(scratch: Path) -> Iterator[Path]:
     except toolchain.ToolchainMissingError as error:
         toolchain.unavailable(str(error))
     site = prefix / "lib/python{}.{}/site-packages".format(*sys.version_info)
-    for module in () if find_spec("gssapi") else (*site.glob("decorator*"), site / "gssapi"):
+    is_installed = PathFinder.find_spec("gssapi")  # an earlier test may have imported it from its own folder
+    for module in () if is_installed else (*site.glob("decorator*"), site / "gssapi"):
         (scratch / module.name).symlink_to(module)
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(scratch)
@@ -59,6 +60,23 @@ def running_realm(directory: Path, name: str = "BARNABAS.TEST") -> Iterator[Real
     directory.mkdir(exist_ok=True)
     with ExitStack() as stack:
         yield stack.enter_context(Realm(directory, stack.enter_context(reserved_port()), name).serving())
+
+
+@contextmanager
+def trusted_realm(realm: Realm, directory: Path) -> Iterator[Realm]:
+    """Yield a second realm, whose users get tickets for the services of `realm`."""
+    before = realm.krb5_conf.read_text()
+    with running_realm(directory, "OTHER.TEST") as other:
+        across = f"krbtgt/{realm.name}@{other.name}"
+        for one in (realm, other):
+            one.administer("addprinc", "-pw", "shared", across)
+        both = f"[realms]\n {other.name} = {{\n  kdc = 127.0.0.1:{other.port}\n }}\n"
+        realm.krb5_conf.write_text(before.replace("[realms]\n", both))
+        try:
+            yield other
+        finally:
+            realm.krb5_conf.write_text(before)
+            realm.administer("delprinc", "-force", across)
 
 
 def login_module(realm: Realm, user: str) -> str:

@@ -61,6 +61,9 @@ def load(name):
         patch.setitem(sys.modules, "gssapi", MagicMock())
         patch.setitem(sys.modules, name, module)
         spec.loader.exec_module(module)
+    for helper in ("gss", "tickets"):  # they have imported the mock, so no other test may get them
+        delattr(sys.modules["barnabas.security.sasl"], helper)
+        del sys.modules[f"barnabas.security.sasl.{helper}"]
     return module
 
 

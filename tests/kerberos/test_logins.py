@@ -44,11 +44,7 @@ RULES = "RULE:[2:$1@$0](.*@OTHER.TEST)s/(.*)@.*/other-$1/L,DEFAULT"
 @pytest.fixture(scope="module")
 def other(realm, tmp_path_factory):
     """A second realm, which the first trusts."""
-    with kerberos.running_realm(tmp_path_factory.mktemp("other"), "OTHER.TEST") as running:
-        for one in (realm, running):
-            one.administer("addprinc", "-pw", "shared", f"krbtgt/{realm.name}@{running.name}")
-        both = f"[realms]\n {running.name} = {{\n  kdc = 127.0.0.1:{running.port}\n }}\n"
-        realm.krb5_conf.write_text(realm.krb5_conf.read_text().replace("[realms]\n", both))
+    with kerberos.trusted_realm(realm, tmp_path_factory.mktemp("other")) as running:
         yield running
 
 

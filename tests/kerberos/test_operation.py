@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import closing
@@ -14,7 +13,6 @@ from barnabas.client.connection import Connection
 from barnabas.client.errors import LoginError
 from barnabas.protocol import messages as m
 from barnabas.security.client_config import ClientSecurity
-from barnabas.security.errors import AuthenticationError
 from barnabas.security.kerberos_config import kerberos_client
 from harness import kerberos
 from harness.broker import BarnabasBroker
@@ -70,34 +68,12 @@ def test_a_frozen_kdc_holds_one_thread_of_a_client_and_nothing_of_the_broker(rea
             broker.restart()
             attempts = as_completed([threads.submit(log_in, broker.port, without) for _ in range(3)])
             for _ in range(2):
-                with pytest.raises(LoginError, match="the KDC has not answered an earlier request"):
+                with pytest.raises(LoginError, match="the KDC has not answered in time"):
                     next(attempts).result()
             assert log_in(broker.port, with_ticket) == cluster_id
         finally:
             realm.kdc.set_paused(False)
         assert next(attempts).result() == cluster_id
-
-
-def test_a_request_that_the_kdc_never_answers_holds_up_no_other_host_and_is_tried_again(realm, monkeypatch):
-    from barnabas.security.sasl import kerberos as library
-
-    login, hang, real = realm.login("alice"), threading.Event(), library.raw.init_sec_context
-    realm.login("kafka/other"), realm.login(kerberos.BROKER)
-    client, calls = library.KerberosClient("kafka", login.principal, login.keytab, None), []
-
-    def hangs_once(*arguments, **options):
-        calls.append(arguments)
-        if len(calls) == 1:
-            hang.wait()
-        return real(*arguments, **options)
-
-    monkeypatch.setattr(library.raw, "init_sec_context", hangs_once)
-    monkeypatch.setattr(library, "_KDC_WAIT_S", 2.0)
-    with pytest.raises(AuthenticationError, match="the KDC has not sent a ticket for kafka/other in time"):
-        next(client.exchange("other"))()
-    for host in ("localhost", "other"):
-        assert next(client.exchange(host))()[1].token
-    hang.set()
 
 
 @pytest.mark.parametrize(

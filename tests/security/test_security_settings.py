@@ -17,6 +17,8 @@ from barnabas.config.sources import SettingsError, from_file, read_text_file
 from barnabas.net.tls_config import TlsConfigError
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
+from barnabas.security.kerberos_config import LOGIN_MODULE
+from barnabas.server.broker import Broker, StartError
 from barnabas.server.sasl_settings import MechanismSettings
 from barnabas.server.tls_settings import listener_tls
 from harness.certificates import Certificates
@@ -107,6 +109,88 @@ def test_java_options_that_restrict_certificates_are_refused(option):
     settings = load_settings(overrides=lines, environ={"KAFKA_OPTS": option})
     with pytest.raises(TlsConfigError, match=option.partition("=")[0]):
         listener_tls(settings, settings.listeners[0])
+
+
+TLS = ["listeners=SSL://127.0.0.1:0", "ssl.client.auth=required", "ssl.keystore.location=x"]
+SASL = "listeners=SASL_PLAINTEXT://127.0.0.1:0"
+SCRAM = [SASL, "sasl.enabled.mechanisms=SCRAM-SHA-256", f"sasl.jaas.config={jaas('SCRAM-SHA-256')}"]
+KERBEROS = [SASL, f"sasl.jaas.config={LOGIN_MODULE} required useKeyTab=true;"]
+OAUTH = [
+    SASL,
+    "sasl.enabled.mechanisms=OAUTHBEARER",
+    "sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1:1/keys",
+    "sasl.oauthbearer.expected.audience=a",
+    "sasl.oauthbearer.expected.issuer=i",
+]
+CLUSTERED = [
+    "process.roles=broker",
+    "listeners=PLAINTEXT://127.0.0.1:0",
+    "controller.listener.names=CONTROLLER",
+    "listener.security.protocol.map=CONTROLLER:SSL,PLAINTEXT:PLAINTEXT",
+    "controller.quorum.voters=9@127.0.0.1:1",
+]
+
+
+def start_with(folder, lines, option, entry):
+    (folder / "java.security").write_text(f"networkaddress.cache.ttl=30\n{entry}\n")
+    environ = {"KAFKA_OPTS": f"-D{option.format(file=folder / 'java.security')}"}
+    broker = Broker(load_settings(overrides=[f"log.dirs={folder}/data", *lines], environ=environ))
+    broker.start()
+    broker.stop(now=True)
+    return broker.run()
+
+
+@pytest.mark.parametrize(
+    ("lines", "option", "entry"),
+    [
+        (TLS, "jdk.tls.server.SignatureSchemes=ed25519", ""),
+        (TLS, "jdk.tls.server.maxInboundCertificateChainLength=1", ""),
+        (TLS, "java.security.properties={file}", "jdk.certpath.disabledAlgorithms=RSA keySize < 4096"),
+        (TLS, "java.security.properties=={file}", "include more.security"),
+        (TLS, "java.security.properties={file}.absent", ""),
+        (CLUSTERED, "javax.net.ssl.trustStore=x", ""),
+        (CLUSTERED, "com.sun.net.ssl.checkRevocation=true", ""),
+        (OAUTH, "javax.net.ssl.trustStore=x", ""),
+        (OAUTH, "com.sun.net.ssl.checkRevocation=TRUE", ""),
+        (OAUTH, "org.apache.kafka.sasl.oauthbearer.allowed.urls=https://127.0.0.1:1/other", ""),
+        (SCRAM, f"org.apache.kafka.disallowed.login.modules=x,{MODULES['SCRAM-SHA-256']}", ""),
+        (SCRAM, "org.apache.kafka.allowed.login.modules=x", ""),
+        (SCRAM, "java.security.properties={file}", "login.config.url.1=file:/etc/jaas"),
+        (KERBEROS, "sun.security.krb5.principal=other", ""),
+        (KERBEROS, "jdk.security.krb5.name.case.sensitive=true", ""),
+        (KERBEROS, "java.security.krb5.realm=A", ""),
+        (KERBEROS, "java.security.krb5.realm=A -Djava.security.krb5.kdc=a=b", ""),
+        (["listeners=PLAINTEXT://127.0.0.1:0"], "java.security.manager", ""),
+    ],
+)
+def test_a_java_property_that_decides_who_is_let_in_stops_startup(tmp_path, lines, option, entry):
+    with pytest.raises(StartError, match=option.rpartition(" -D")[2].partition("=")[0]):
+        start_with(tmp_path, lines, option, entry)
+
+
+@pytest.mark.parametrize(
+    ("lines", "option", "entry"),
+    [
+        (SCRAM, "java.security.manager=allow", ""),
+        (SCRAM, "java.security.properties={file}", "jdk.tls.disabledAlgorithms=SSLv3"),
+        (
+            SCRAM,
+            "javax.net.ssl.trustStore=x -Dsun.security.krb5.principal=x -Djava.security.krb5.realm=A",
+            "",
+        ),
+        (SCRAM, f"org.apache.kafka.allowed.login.modules={MODULES['SCRAM-SHA-256']}", ""),
+        (OAUTH, "org.apache.kafka.sasl.oauthbearer.allowed.urls=x,https://127.0.0.1:1/keys", ""),
+        (OAUTH, "java.security.properties={file} -Djdk.tls.maxCertificateChainLength=15", ""),
+    ],
+)
+def test_a_java_property_that_changes_nothing_here_lets_it_start(tmp_path, lines, option, entry):
+    assert start_with(tmp_path, lines, option, entry)
+
+
+def test_an_option_that_restricts_unsigned_tokens_stops_startup_if_kafka_would_apply_it(tmp_path):
+    lines = [*OAUTH, f"sasl.jaas.config={jaas('OAUTHBEARER', unsecuredValidatorRequiredScope='admin')}"]
+    with pytest.raises(StartError, match="unsecuredValidatorRequiredScope applies only to unsigned tokens"):
+        start_with(tmp_path, lines, "none", "")
 
 
 def test_a_token_endpoints_certificate_is_verified_with_the_jaas_modules_trust_store(tmp_path):

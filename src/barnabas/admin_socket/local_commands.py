@@ -82,6 +82,7 @@ class LocalServices:
     caller: ClientConnection | None = None
     """The connection of the command that is being called; not valid after the command's first chunk."""
     backup: Hold | None = None
+    login_problems: Callable[[], list[str]] = list
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]

@@ -42,6 +42,7 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     problems += [
         f"listener {name}: {text}" for name, tls in local.tls.items() for text in tls.problems(now_ms)
     ]
+    problems += local.login_problems()  # all brokers may share the key, and their tickets still work
     if services.timeline.hold is not None:
         problems.append(str(services.timeline.hold))
     damaged = sorted((services.logs.registry.problems | services.logs.registry.damaged()).items())

@@ -40,16 +40,18 @@ def override_properties(context: click.Context, properties: Mapping[str, str]) -
 
 
 def _kerberos_options(get: Lookup) -> Mapping[str, str] | None:
-    """Apply the -D options for krb5.conf and a JAAS file, as Kafka's tools do. Return that file's options."""
+    """Apply the -D options for the realm and a JAAS file, as Kafka's tools do. Return that file's options."""
     mechanism = get("sasl.mechanism") or get("sasl.mechanisms") or "GSSAPI"
     if mechanism != "GSSAPI" or not (get("security.protocol") or "").upper().startswith("SASL"):
         return None
     from barnabas.config.java_options import system_properties
     from barnabas.security.jaas import JAAS_FILE, read_jaas_file
     from barnabas.security.kerberos_config import CONF_PROPERTY, use_krb5_conf
+    from barnabas.security.krb5_conf import apply_java_view
 
     properties = {name: text for name, (text, _) in system_properties(os.environ).items()}
     use_krb5_conf(properties.get(CONF_PROPERTY))
+    apply_java_view(properties)
     if get("sasl.jaas.config") or not (location := properties.get(JAAS_FILE)):
         return None
     modules = read_jaas_file(location.lstrip("="), properties).get("KafkaClient")

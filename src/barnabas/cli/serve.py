@@ -11,7 +11,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import TYPE_CHECKING
 
 from barnabas.cli.escaping import visible
@@ -104,7 +104,8 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     progress = RecoveryLines(is_stopping=is_stopping)
     progress.begins_later = settings.is_clustered
     try:
-        broker.start(progress)
+        with _reporting_login_problems(settings, broker):
+            broker.start(progress)
     except StoppedError:
         _print_error("stopped during log recovery; the next startup repeats it", logging.INFO)
         return EXIT_OK
@@ -143,6 +144,19 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     finally:
         if metrics is not None:
             metrics.stop()
+
+
+def _reporting_login_problems(
+    settings: "Settings", node: "Broker | ControllerServer"
+) -> AbstractContextManager[object]:
+    from barnabas.server.broker import Broker
+
+    text = settings.text("metrics.listener")
+    if not (text and settings.is_clustered and isinstance(node, Broker)):
+        return nullcontext()
+    from barnabas.web.startup_health import serving_problems
+
+    return serving_problems(bind_address("metrics.listener", text), node.login_problems)
 
 
 def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | ControllerServer":

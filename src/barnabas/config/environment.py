@@ -45,7 +45,14 @@ _IGNORED_IN_IMAGE: Final = {
 
 _JAAS_FILE: Final = "java.security.auth.login.config"
 _FILE_PROPERTIES: Final = (_JAAS_FILE, "java.security.krb5.conf")
-_SECURITY_OPTION: Final = r"(javax?\.(net\.ssl|security)|jdk\.(tls|certpath)|org\.apache\.kafka)\.[\w.]+"
+_SECURITY_OPTION: Final = (
+    r"(javax?\.(net\.ssl|security)|(com\.)?sun\.(security|net\.ssl)|jdk\.(tls|certpath|security)"
+    r"|org\.apache\.kafka)\.[\w.]+"
+)
+_APPLIED_OPTION: Final = (
+    r"java\.security\.krb5\.(realm|kdc)"
+    r"|org\.apache\.kafka\.((dis)?allowed\.login\.modules|sasl\.oauthbearer\.allowed\.urls)"
+)
 _UNSET_IF_EMPTY: Final = ("listeners", "advertised.listeners", "log.dirs")
 _PEM_KEYS: Final = ("ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.certificates")
 _SECRETS_DIR: Final = "/etc/kafka/secrets"
@@ -220,7 +227,8 @@ class Environment:
     def warn_unused(self) -> None:
         """Log the name, never the value, of each unused KAFKA_* variable and Java security option."""
         for name, (_, source) in self.system_properties.items():
-            if name not in _FILE_PROPERTIES and re.fullmatch(_SECURITY_OPTION, name):
+            is_applied = name in _FILE_PROPERTIES or re.fullmatch(_APPLIED_OPTION, name)
+            if not is_applied and re.fullmatch(_SECURITY_OPTION, name):
                 _log.warning("-D%s in %s is ignored: it configures Java", name, source.text)
         if self.is_image:
             self._warn_of_other_images()
@@ -238,7 +246,9 @@ class Environment:
     def _warn_of_other_images(self) -> None:
         used = set(_LOG_LEVELS)
         used.update(
-            given[1].text for name, given in self.system_properties.items() if name in _FILE_PROPERTIES
+            given[1].text
+            for name, given in self.system_properties.items()
+            if name in _FILE_PROPERTIES or re.fullmatch(_APPLIED_OPTION, name)
         )
         self._unused -= used
         for pattern, reason in _IGNORED_IN_IMAGE.items():

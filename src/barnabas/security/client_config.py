@@ -145,7 +145,8 @@ def _credentials(mechanism: str, get: Lookup, options: Mapping[str, str]) -> "Cr
     if mechanism == GSSAPI:
         from barnabas.security.kerberos_config import kerberos_client  # noqa: PLC0415 - slow to import
 
-        return Credentials(mechanism, kerberos=kerberos_client(get, options).exchange)
+        client = kerberos_client(get, options)
+        return Credentials(mechanism, kerberos=client.exchange, problem=client.problem)
     if mechanism == OAUTHBEARER:
         extensions = {
             key.partition("_")[2]: text for key, text in options.items() if key.startswith("extension_")

@@ -631,6 +631,7 @@ class Broker:
             tls=self._listener_tls(),
             disk_space=self._space.statistics,
             progress=progress,
+            login_problems=self.login_problems,
         )
         try:
             self._reactor.add_listener(LocalListener(self.local_socket_path, commands))
@@ -640,6 +641,10 @@ class Broker:
                 "cannot reach this broker",
                 error,
             )
+
+    def login_problems(self) -> list[str]:
+        """Return why logins to other nodes will fail until an operator acts. Thread-safe, also at startup."""
+        return self._cluster.login_problems() if self._cluster else []
 
     @property
     def local_socket_path(self) -> str:

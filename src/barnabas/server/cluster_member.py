@@ -117,6 +117,11 @@ class ClusterMember:
         for security in self._security:
             security.renew_tls(settings)
 
+    def login_problems(self) -> list[str]:
+        """Return why logins to other nodes will fail until an operator acts. Thread-safe."""
+        logins = (security.current.credentials for security in self._security)
+        return list(dict.fromkeys(problem for one in logins if one and (problem := one.problem())))
+
     def _connector(self, listener: str, mechanism_key: str) -> Connector:
         settings = self._settings
         security = PeerSecurity(

@@ -12,6 +12,7 @@ from barnabas.config.settings import Settings
 from barnabas.net.tls_config import TlsConfig
 from barnabas.security.client_config import ChooseKey, ClientSecurity
 from barnabas.security.errors import SecurityConfigError
+from barnabas.security.java_properties import check_certificates
 from barnabas.security.sasl.exchange import GSSAPI, check_mechanism
 
 if TYPE_CHECKING:
@@ -85,6 +86,11 @@ def peer_security(
         return ",".join(value) if isinstance(value, tuple) else value
 
     try:
+        if protocol.has_tls:
+            has_truststore = get("ssl.truststore.location") or get("ssl.truststore.certificates")
+            check_certificates(
+                settings.system_properties, None if has_truststore else "ssl.truststore.location"
+            )
         if not protocol.has_sasl:
             return ClientSecurity.from_lookup(get, choose_key=choose_key)
         check_mechanism(mechanism_key, own.mechanism)

@@ -15,7 +15,7 @@ from barnabas.handlers.authentication import Mechanism, SaslGate
 from barnabas.metadata.image import MetadataImage
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.reactor import Reactor
-from barnabas.security import kerberos_config
+from barnabas.security import java_properties, kerberos_config, krb5_conf
 from barnabas.security.client_config import provider_tls
 from barnabas.security.delegation import TokenLogins
 from barnabas.security.errors import SecurityConfigError
@@ -50,6 +50,8 @@ _MODULES: Final = {
 _HANDLER_KEY: Final = "sasl.server.callback.handler.class"
 _TOKEN_HANDLER: Final = f"{_BUILT_IN_CLASSES}oauthbearer.OAuthBearerValidatorCallbackHandler"
 _UNSIGNED_HANDLER: Final = "OAuthBearerUnsecuredValidatorCallbackHandler"
+_UNSIGNED_RESTRICTIONS: Final = ("unsecuredValidatorRequiredScope", "unsecuredValidatorPrincipalClaimName")
+"""Without the handler for signed tokens, these options decide on Kafka who is let in, and as whom."""
 _KEY_FILE_REFRESH_MS: Final = 5000
 
 
@@ -105,6 +107,12 @@ class MechanismSettings:
             (self[f"sasl.oauthbearer.{kind}.endpoint.url"] or "").startswith("https:")
             for kind in (("jwks", "token") if self.settings.is_clustered else ("jwks",))
         )
+        properties = self.settings.system_properties
+        java_properties.check_login(properties, [module.name for module in modules], self.mechanism)
+        if uses_https:
+            has_truststore = any(name.startswith("ssl.truststore.") for name in options)
+            where = "the login module's ssl.truststore.location"
+            java_properties.check_certificates(properties, None if has_truststore else where)
         names = [name for name in options if not (name.startswith("unsecured") and self.is_unsigned)]
         if unused := unused_options(self.mechanism, names, uses_https=uses_https):
             _log.warning(
@@ -116,7 +124,7 @@ class MechanismSettings:
         return options
 
     def kerberos_options(self, mechanism_key: str) -> dict[str, str]:
-        """Return `login_options` for GSSAPI, and apply `java.security.krb5.conf`."""
+        """Return `login_options` for GSSAPI, and apply Java's properties for Kerberos."""
         if not (options := self.login_options()):
             raise SecurityConfigError(
                 f"{mechanism_key} is Kerberos (GSSAPI, the default), which needs "
@@ -125,6 +133,7 @@ class MechanismSettings:
                 f"or use one of {', '.join(one for one in MECHANISMS if one != GSSAPI)}"
             )
         kerberos_config.use_krb5_conf(self.settings.text(kerberos_config.CONF_PROPERTY))
+        krb5_conf.apply_java_view(self.settings.system_properties, limits_requests=self.settings.is_clustered)
         return options
 
     def _modules(self) -> list[LoginModule]:
@@ -221,7 +230,14 @@ class SaslListeners:
         from barnabas.security.sasl import kerberos  # noqa: PLC0415 - needs an extra
 
         key = kerberos.service_key(*keytab)
-        rules = KerberosRules(own["sasl.kerberos.principal.to.local.rules"], kerberos.default_realm())
+        texts, realm = own["sasl.kerberos.principal.to.local.rules"], kerberos.default_realm()
+        if not realm and "DEFAULT" in texts:
+            _log.warning(
+                "listener %s: krb5.conf has no default_realm, so the rule DEFAULT of "
+                "sasl.kerberos.principal.to.local.rules admits nobody",
+                own.listener,
+            )
+        rules = KerberosRules(texts, realm)
         return partial(kerberos.KerberosServer, key, rules, self.check_ticket or self.run_blocking)
 
     def _validator(
@@ -242,6 +258,7 @@ class SaslListeners:
             if self.settings.accepts_unsigned_tokens:
                 other = "or remove the settings of OAUTHBEARER, and use the test broker's argument oauth"
             raise SecurityConfigError(f"set {endpoint}.url to an https: or file: URL; {other}")
+        java_properties.check_url(self.settings.system_properties, url)
         for claim in ("audience", "issuer"):
             expected, waiver = (
                 f"sasl.oauthbearer.expected.{claim}",
@@ -250,6 +267,11 @@ class SaslListeners:
             if not any((own[expected], own[waiver])):
                 raise SecurityConfigError(f"set {expected}, or {waiver}=true to accept any {claim}")
         if own.prefixed(_HANDLER_KEY) != _TOKEN_HANDLER:
+            if restricting := [name for name in _UNSIGNED_RESTRICTIONS if options.get(name, "").strip()]:
+                raise SecurityConfigError(
+                    f"the login module's {restricting[0]} applies only to unsigned tokens, which are not "
+                    "accepted; remove it"
+                )
             own.warn_of_departure(f"signed tokens need {own.prefix}{_HANDLER_KEY}={_TOKEN_HANDLER}")
         read = partial(documents.read_document, url, tls=provider_tls(url, options))
         if url.startswith("file:"):

@@ -43,6 +43,10 @@ class NodeSecurity:
     def handler(self, address: ListenerAddress, inner: ConnectionHandler) -> ConnectionHandler:
         """Return `inner` wrapped in the listener's SASL or TLS authentication, if any. Raises ConfigError."""
         try:
+            if self._settings.system_properties:
+                from barnabas.security.java_properties import check_security_manager
+
+                check_security_manager(self._settings.system_properties)
             if address.security_protocol.has_sasl:
                 from barnabas.server.sasl_settings import SaslListeners
 

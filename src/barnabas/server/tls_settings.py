@@ -6,6 +6,8 @@ from barnabas.config.listeners import ListenerAddress
 from barnabas.config.settings import Settings
 from barnabas.config.value_types import ConfigValue
 from barnabas.net.tls_config import ClientAuth, StoreConfig, TlsConfig, TlsConfigError
+from barnabas.security.errors import SecurityConfigError
+from barnabas.security.java_properties import check_certificates
 
 
 def own_or_shared(settings: Settings, listener: str, name: str) -> ConfigValue:
@@ -39,7 +41,9 @@ def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | No
     try:
         if client_auth not in (None, "none"):
             has_truststore = bool(text("ssl.truststore.location") or text("ssl.truststore.certificates"))
-            _check_java_options(settings, has_truststore=has_truststore)
+            check_certificates(
+                settings.system_properties, None if has_truststore else "ssl.truststore.location"
+            )
         return TlsConfig(
             keystore=StoreConfig(
                 prefix="ssl.keystore",
@@ -62,14 +66,5 @@ def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | No
             cipher_suites=texts("ssl.cipher.suites"),
             handshake_timeout_ms=timeout_ms,
         )
-    except TlsConfigError as error:
+    except (TlsConfigError, SecurityConfigError) as error:
         raise TlsConfigError(f"listener {address.name}: {error}") from None
-
-
-def _check_java_options(settings: Settings, *, has_truststore: bool) -> None:
-    """Reject unsupported JVM options that would restrict client certificates in Apache Kafka."""
-    properties = settings.system_properties
-    if properties.get("com.sun.net.ssl.checkRevocation", "").lower() == "true":
-        raise TlsConfigError("-Dcom.sun.net.ssl.checkRevocation: revocation checks are not supported")
-    if "javax.net.ssl.trustStore" in properties and not has_truststore:
-        raise TlsConfigError("-Djavax.net.ssl.trustStore is not read; set ssl.truststore.location")

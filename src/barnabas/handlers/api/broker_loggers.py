@@ -94,6 +94,7 @@ MODULES: Final = (
     "barnabas.replica.fetch_verifier",
     "barnabas.replica.hosted_partitions",
     "barnabas.replica.list_offsets",
+    "barnabas.security.sasl.tickets",
     "barnabas.security.tokens",
     "barnabas.server.broker",
     "barnabas.server.directory_failures",

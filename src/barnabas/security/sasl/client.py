@@ -34,6 +34,9 @@ class Credentials:
     kerberos: Callable[[str], ClientExchange] | None = None
     """Starts the exchange of GSSAPI with the service on a host."""
 
+    problem: Callable[[], str] = str
+    """Returns why logins will fail until an operator acts, or ""."""
+
     def exchange(self, host: str = "") -> ClientExchange:
         """Return the generator of the client's SASL messages for this mechanism."""
         if self.kerberos is not None:
@@ -75,5 +78,6 @@ class Credentials:
                 continue
             response = yield messages.SaslAuthenticateRequest(auth_bytes=step)
             if response.error_code:
-                raise AuthenticationError(response.error_message or "Authentication failed")
+                # Kerberos replaces a refused ticket. Every exchange lets the error pass.
+                exchange.throw(AuthenticationError(response.error_message or "Authentication failed"))
             received = bytes(response.auth_bytes)

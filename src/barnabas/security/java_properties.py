@@ -1,0 +1,107 @@
+"""Applies or refuses the Java system properties that decide on Apache Kafka who is let in, or as whom.
+
+Each check runs only where the broker does what the property concerns. `krb5_conf` applies the realm's.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from barnabas.config.sources import SettingsError, from_file, read_text_file
+from barnabas.security.errors import SecurityConfigError
+from barnabas.system.file_calls import path_of_url
+
+Properties = Mapping[str, str]
+
+SECURITY_MANAGER: Final = "java.security.manager"
+_SECURITY_FILE: Final = "java.security.properties"
+_ALLOWED_URLS: Final = "org.apache.kafka.sasl.oauthbearer.allowed.urls"
+_ANY: Final = r"(?s).+"
+_TRUE: Final = r"(?i)true"
+_SCHEMES: Final = (_ANY, "a list of signature schemes is not supported")
+_CHAIN: Final = (r"[0-7]", "a limit on the length of a chain is not supported")
+"""Java's default is at least 8, and people raise it."""
+
+_OF_CERTIFICATES: Final = {
+    "com.sun.net.ssl.checkRevocation": (_TRUE, "revocation checks are not supported"),
+    "jdk.tls.server.SignatureSchemes": _SCHEMES,
+    "jdk.tls.client.SignatureSchemes": _SCHEMES,
+    "jdk.tls.maxCertificateChainLength": _CHAIN,
+    "jdk.tls.server.maxInboundCertificateChainLength": _CHAIN,
+    "jdk.tls.client.maxInboundCertificateChainLength": _CHAIN,
+}
+"""Property -> the values that restrict, and why they are refused."""
+
+_OF_KERBEROS: Final = {
+    "sun.security.krb5.principal": (_ANY, "name the principal in the login module instead"),
+    "jdk.security.krb5.name.case.sensitive": (_TRUE, "a keytab's name in another letter case is always used"),
+}
+_CERTIFICATE_RULES: Final = (
+    r"jdk\.(certpath|tls)\.disabledAlgorithms|jdk\.security\.caDistrustPolicies"
+    r"|ssl\.TrustManagerFactory\.algorithm"
+)
+_LOGIN_RULES: Final = r"login\.config\.url\.\d+|login\.configuration\.provider"
+
+
+def _refuse(properties: Properties, restricting: Mapping[str, tuple[str, str]]) -> None:
+    for name, (values, why) in restricting.items():
+        if re.fullmatch(values, properties.get(name, "")):
+            raise SecurityConfigError(f"-D{name}: {why}")
+
+
+def _check_security_file(properties: Properties, restricting: str) -> None:
+    """Refuse the entries of a `java.security` file that match `restricting`. Most set only a DNS cache."""
+    location = properties.get(_SECURITY_FILE, "").lstrip("=")
+    if not location:
+        return
+    try:
+        entries = from_file(
+            path_of_url(location) if location.startswith("file:") else location, read_text_file
+        )
+    except SettingsError as error:
+        raise SecurityConfigError(f"-D{_SECURITY_FILE}: {error}") from None
+    for name, (text, _) in entries.items():
+        if text.strip() and re.fullmatch(f"{restricting}|include", name):
+            raise SecurityConfigError(f"-D{_SECURITY_FILE}: {name} in {location} is not supported")
+
+
+def _listed(properties: Properties, name: str) -> list[str]:
+    return [entry.strip() for entry in properties.get(name, "").split(",")]
+
+
+def check_certificates(properties: Properties, missing_truststore: str | None) -> None:
+    """Raise SecurityConfigError if Java would trust other certificates of clients, nodes or providers.
+
+    Args:
+        missing_truststore: the setting that would name the trust store, if it is not set.
+    """
+    _refuse(properties, _OF_CERTIFICATES)
+    _check_security_file(properties, _CERTIFICATE_RULES)
+    if missing_truststore and "javax.net.ssl.trustStore" in properties:
+        raise SecurityConfigError(f"-Djavax.net.ssl.trustStore is not read; set {missing_truststore}")
+
+
+def check_login(properties: Properties, modules: Iterable[str], mechanism: str) -> None:
+    """Raise SecurityConfigError if Java would refuse these login modules, or use other ones."""
+    _check_security_file(properties, _LOGIN_RULES)
+    if mechanism == "GSSAPI":
+        _refuse(properties, _OF_KERBEROS)
+    allowed, disallowed = (f"org.apache.kafka.{kind}.login.modules" for kind in ("allowed", "disallowed"))
+    for module in modules:
+        if allowed in properties:
+            if module not in _listed(properties, allowed):
+                raise SecurityConfigError(f"-D{allowed} does not list {module}")
+        elif module in _listed(properties, disallowed):
+            raise SecurityConfigError(f"-D{disallowed} lists {module}")
+
+
+def check_security_manager(properties: Properties) -> None:
+    """Raise SecurityConfigError if Java would enforce a policy, which can refuse clients by their address."""
+    if properties.get(SECURITY_MANAGER, "allow") not in ("allow", "disallow"):
+        raise SecurityConfigError(f"-D{SECURITY_MANAGER}: a security policy is not supported")
+
+
+def check_url(properties: Properties, url: str) -> None:
+    """Raise SecurityConfigError if a list of allowed URLs is given, and lacks that of the key set."""
+    if _ALLOWED_URLS in properties and url not in _listed(properties, _ALLOWED_URLS):
+        raise SecurityConfigError(f"-D{_ALLOWED_URLS} does not list sasl.oauthbearer.jwks.endpoint.url")

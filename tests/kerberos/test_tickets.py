@@ -1,0 +1,324 @@
+"""One owner gets a broker's tickets: with an outdated key, a silent KDC, and the names of real networks."""
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import time
+import urllib.error
+import urllib.request
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+from barnabas.security.client_config import ClientSecurity
+from barnabas.security.errors import AuthenticationError
+from harness import kerberos
+from harness.broker import BarnabasBroker
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, topic_request
+from harness.ports import reserved_port
+from harness.security import write_properties
+from harness.waiting import wait_until
+
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
+KINDS = pytest.mark.parametrize("kind", [BARNABAS, KAFKA])
+
+
+@pytest.fixture
+def own_realm(prefix, tmp_path, monkeypatch):
+    """A realm whose principals the test may change."""
+    with kerberos.running_realm(tmp_path / "realm") as realm:
+        monkeypatch.setenv("KRB5_CONFIG", str(realm.krb5_conf))
+        monkeypatch.setenv("JAVA_TOOL_OPTIONS", f"-Djava.security.krb5.conf={realm.krb5_conf}")
+        realm.login(kerberos.BROKER)
+        yield realm
+
+
+def token(credentials, host="localhost"):
+    """Return the first message of a login, or None if there is no ticket."""
+    with suppress(AuthenticationError):
+        return next(credentials.exchange(host))()[1].token
+    return None
+
+
+def requests_of(realm, kind):
+    return (realm.directory / "kdc.log").read_text().count(kind)
+
+
+def outdate(realm, user, copy):
+    """Give a user a new key, and three failed logins until it is locked. `copy` gets the old key."""
+    keytab = realm.login(user).keytab
+    shutil.copy(keytab, copy)
+    realm.administer("addpol", "-maxfailure", "3", "-lockoutduration", "0", "strict")
+    realm.administer("modprinc", "+requires_preauth", "-policy", "strict", user)
+    realm.administer("ktadd", "-k", keytab, user)
+    return keytab
+
+
+def test_a_rejected_key_is_tried_once_until_the_keytab_has_other_keys(own_realm, tmp_path, caplog):
+    old = tmp_path / "old.keytab"
+    new = outdate(own_realm, "alice", old)
+    properties = kerberos.client_properties(own_realm, "alice")
+    properties["sasl.jaas.config"] = properties["sasl.jaas.config"].replace(new, str(old))
+    clients = [ClientSecurity.from_properties(properties).credentials for _ in range(2)]
+    until_s = time.monotonic() + 3.5
+    while time.monotonic() < until_s:
+        old.touch()
+        assert [token(one, host) for one in clients for host in ("localhost", "other")] == [None] * 4
+        time.sleep(0.1)
+    assert requests_of(own_realm, "PREAUTH_FAILED") == 1
+    assert caplog.messages == [clients[0].problem()]
+    assert f"the KDC rejects the key of alice@BARNABAS.TEST in {old}" in clients[1].problem()
+    shutil.copy(new, old)
+    wait_until(lambda: token(clients[0]), "a ticket")
+    assert clients[0].problem() == ""
+
+
+def test_a_rejected_key_is_tried_again_after_the_pause(own_realm, tmp_path, monkeypatch):
+    from barnabas.security.sasl import tickets
+
+    monkeypatch.setattr(tickets, "_WRONG_KEY_PAUSE_S", 1)
+    keytab = outdate(own_realm, "alice", tmp_path / "old")
+    shutil.copy(tmp_path / "old", keytab)
+    alice = kerberos.credentials(own_realm, "alice")
+    wait_until(lambda: token(alice) or requests_of(own_realm, "PREAUTH_FAILED") == 2, "a second attempt")
+
+
+def test_logins_go_on_without_the_kdc_until_the_ticket_expires_and_resume_with_it(own_realm):
+    lifetime_s = 12
+    own_realm.login("alice")
+    own_realm.administer("modprinc", "-maxlife", f"{lifetime_s}s", "alice")
+    alice, began_s = kerberos.credentials(own_realm, "alice"), time.monotonic()
+    assert token(alice)
+    own_realm.kdc.set_paused(True)
+    try:
+        wait_until(lambda: token(alice) is None, "the ticket's end")
+        assert time.monotonic() - began_s > lifetime_s - 2
+    finally:
+        own_realm.kdc.set_paused(False)
+    wait_until(lambda: token(alice), "a new ticket")
+
+
+def test_tickets_are_renewed_before_a_login_needs_them(own_realm):
+    own_realm.login("alice")
+    own_realm.administer("modprinc", "-maxlife", "4s", "alice")
+    alice = kerberos.credentials(own_realm, "alice")
+    assert token(alice)
+    wait_until(lambda: requests_of(own_realm, "TGS_REQ") >= 3, "two renewals")
+    assert token(alice)
+
+
+def test_tickets_are_renewed_when_the_clock_jumps(own_realm, monkeypatch):
+    alice, real = kerberos.credentials(own_realm, "alice"), time.time
+    assert token(alice)
+    monkeypatch.setattr(time, "time", lambda: real() + 100)
+    wait_until(lambda: requests_of(own_realm, "TGS_REQ") == 2, "a renewal")
+
+
+@pytest.mark.slow
+def test_a_request_that_the_kdc_never_answers_is_given_up_and_tried_again(own_realm, tmp_path):
+    from barnabas.security.krb5_conf import apply_java_view
+
+    apply_java_view({}, limits_requests=True)
+    own_realm.login("kafka/other")
+    alice, conf = kerberos.credentials(own_realm, "alice"), own_realm.krb5_conf.read_text()
+    assert token(alice)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        own_realm.krb5_conf.write_text(conf.replace(str(own_realm.port), str(silent.getsockname()[1])))
+        os.utime(own_realm.krb5_conf, (1, 1))
+        time.sleep(1.1)  # the library looks at its files once a second
+        assert (token(alice, "other"), bool(token(alice))) == (None, True)
+        own_realm.krb5_conf.write_text(conf)
+        wait_until(lambda: token(alice, "other"), "a ticket for the other host", 120)
+
+
+NETWORKS = {
+    "reverse DNS gives a container's name": (
+        "127.0.0.1 3f9a1c7e kafka1.corp.test",
+        "kafka1.corp.test",
+        "kafka1.corp.test",
+    ),
+    "a short name meets a search domain": ("127.0.0.1 kafka1", "kafka1", "kafka1"),
+    "an address": ("127.0.0.1 kafka1.corp.test", "127.0.0.1", "kafka1.corp.test"),
+    "DNS extends a short name": ("127.0.0.1 kafka1.corp.test kafka1", "kafka1", "kafka1.corp.test"),
+}
+"""Each has its line in /etc/hosts, the host that is dialled, and the host in the service's principal."""
+
+
+def in_network(realm, folder, hosts, *, has_rdns=True):
+    """Give krb5.conf its usual defaults, and return the prefix of a command that sees these names."""
+    if os.geteuid() or subprocess.call(["unshare", "--mount", "true"]):
+        pytest.skip("it needs a mount namespace")
+    lines = realm.krb5_conf.read_text().splitlines(keepends=True)
+    unusual = ("dns_canonicalize_hostname", "qualify_shortname", *["rdns"] * has_rdns)
+    realm.krb5_conf.write_text("".join(line for line in lines if not line.strip().startswith(unusual)))
+    (folder / "hosts").write_text(f"{hosts}\n127.0.0.1 localhost {socket.gethostname()}\n")
+    (folder / "resolv.conf").write_text("search corp.test\n")
+    (folder / "nsswitch.conf").write_text("passwd: files\nhosts: files\n")
+    mounts = "".join(
+        f"mount --bind {folder}/{name} /etc/{name} && " for name in ("hosts", "resolv.conf", "nsswitch.conf")
+    )
+    return ["unshare", "--mount", "sh", "-c", f'{mounts}exec "$@"', "sh"]
+
+
+def with_service(settings, realm, host):
+    old, new = (kerberos.login_module(realm, user) for user in (kerberos.BROKER, f"kafka/{host}"))
+    return {key: text.replace(old, new) for key, text in settings.items()}
+
+
+@pytest.mark.parametrize(
+    "network",
+    [
+        *NETWORKS.values(),
+        ("127.0.0.1 machine.corp.test alias.corp.test", "alias.corp.test", "machine.corp.test"),
+    ],
+    ids=[*NETWORKS, "an alias, as only MIT's library resolves it"],
+)
+def test_a_command_finds_the_services_name(own_realm, tmp_path, network):
+    hosts, dialled, named = network
+    prefix = in_network(own_realm, tmp_path, hosts, has_rdns=dialled != "127.0.0.1")
+    settings = with_service(kerberos.listener_settings(own_realm, "SASL_PLAINTEXT"), own_realm, named)
+    broker = BarnabasBroker(tmp_path / "broker", overrides=settings)
+    broker._overrides["listeners"] = f"SASL_PLAINTEXT://{broker.bootstrap}"
+    broker._overrides["advertised.listeners"] = f"SASL_PLAINTEXT://{dialled}:{broker.port}"
+    config = write_properties(tmp_path / "client", kerberos.client_properties(own_realm, "alice"))
+    line = [sys.executable, "-m", "barnabas", "topics", "list", "--command-config", config]
+    with broker:
+        done = subprocess.run(
+            [*prefix, *line, "-b", f"{dialled}:{broker.port}"], capture_output=True, text=True, check=False
+        )
+    assert done.returncode == 0, done.stderr
+
+
+def test_javas_properties_name_the_kdc_of_a_command(own_realm, tmp_path):
+    broker = BarnabasBroker(
+        tmp_path / "broker", overrides=kerberos.listener_settings(own_realm, "SASL_PLAINTEXT")
+    )
+    broker._overrides["listeners"] = f"SASL_PLAINTEXT://localhost:{broker.port}"
+    config = write_properties(tmp_path / "client", kerberos.client_properties(own_realm, "alice"))
+    (tmp_path / "conf").write_text(own_realm.krb5_conf.read_text().replace(f":{own_realm.port}", ":1"))
+    options = f"conf={tmp_path}/conf", f"realm={own_realm.name}", f"kdc=127.0.0.1:{own_realm.port}"
+    variables = os.environ | {"KAFKA_OPTS": " ".join(f"-Djava.security.krb5.{one}" for one in options)}
+    line = [sys.executable, "-m", "barnabas", "topics", "list", "--command-config", config]
+    with broker:
+        subprocess.run([*line, "-b", f"localhost:{broker.port}"], env=variables, check=True)
+
+
+def cluster_of(kind, realm, folder, dialled="localhost", named="localhost"):
+    """One broker, which logs in to an Apache Kafka controller."""
+    cluster = Cluster(folder, [kind], [KAFKA])
+    (controller,), broker = cluster.controllers, cluster.brokers[1]
+    shared = with_service(kerberos.listener_settings(realm, "CONTROLLER"), realm, named) | {
+        "listener.security.protocol.map": "CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT",
+        "controller.quorum.voters": f"{controller.node_id}@{dialled}:{controller.port}",
+    }
+    controller.properties |= shared | {"advertised.listeners": f"CONTROLLER://{dialled}:{controller.port}"}
+    broker.properties |= shared
+    return cluster, controller, broker
+
+
+@pytest.mark.slow
+@pytest.mark.java
+@KINDS
+@pytest.mark.parametrize("network", NETWORKS.values(), ids=NETWORKS)
+def test_a_broker_joins_under_the_name_that_java_forms(own_realm, tmp_path, kind, network):
+    hosts, dialled, named = network
+    cluster, controller, broker = cluster_of(kind, own_realm, tmp_path, dialled, named)
+    own_realm.login(
+        "kafka/3f9a1c7e"
+    )  # the name that MIT's library forms exists too, but is not the service's
+    controller.prefix = broker.prefix = in_network(
+        own_realm, tmp_path, hosts, has_rdns=dialled != "127.0.0.1"
+    )
+    with cluster:
+        cluster.create_topic("t", [(1,)])
+
+
+def health(port):
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/health/ready", timeout=10) as response:
+            return json.load(response)
+    except urllib.error.HTTPError as error:
+        with error:
+            return json.load(error)
+    except OSError:
+        return {"ready": False, "problems": []}
+
+
+def gives_the_reason(port):
+    return any("the KDC rejects the key" in text for text in health(port)["problems"])
+
+
+@pytest.mark.slow
+@pytest.mark.java
+@KINDS
+def test_a_broker_with_an_outdated_keytab_does_not_lock_the_account(own_realm, tmp_path, kind):
+    old = tmp_path / "old.keytab"
+    new = outdate(own_realm, kerberos.BROKER, old)
+    cluster, controller, broker = cluster_of(kind, own_realm, tmp_path)
+    broker.properties = {key: text.replace(new, str(old)) for key, text in broker.properties.items()}
+    with ExitStack() as stack:
+        port = stack.enter_context(reserved_port())
+        broker.properties["metrics.listener"] = f"127.0.0.1:{port}"
+        for node in (controller, broker):
+            stack.callback(node.kill)
+        stack.push(cluster)
+        controller.start()
+        broker.launch()
+        if kind == KAFKA:
+            assert not broker.wait_ready_or_exit()
+        else:
+            eventually(lambda: gives_the_reason(port), "the reason")
+            time.sleep(10)
+            assert not health(port)["ready"]
+            assert broker.current_log().count(b"ERROR") == 1
+        assert (requests_of(own_realm, "PREAUTH_FAILED"), requests_of(own_realm, "LOCKED_OUT")) == (1, 0)
+        if kind == BARNABAS:
+            shutil.copy(new, old)
+            broker.wait_ready()
+            eventually(lambda: health(port)["ready"], "readiness")
+            assert health(port)["problems"] == []
+
+
+@pytest.mark.slow
+@pytest.mark.java
+def test_a_running_broker_whose_key_is_outdated_says_so_while_its_tickets_last(own_realm, tmp_path):
+    own_realm.administer("modprinc", "-maxlife", "60s", kerberos.BROKER)
+    cluster, _, broker = cluster_of(BARNABAS, own_realm, tmp_path)
+    keytab, own = own_realm.login(kerberos.BROKER).keytab, tmp_path / "own.keytab"
+    shutil.copy(keytab, own)
+    broker.properties = {key: text.replace(keytab, str(own)) for key, text in broker.properties.items()}
+    with reserved_port() as port:
+        broker.properties["metrics.listener"] = f"127.0.0.1:{port}"
+        with cluster:
+            outdate(own_realm, kerberos.BROKER, tmp_path / "unused")
+            eventually(lambda: gives_the_reason(port), "the reason")
+            assert health(port)["ready"]
+            own.write_bytes(Path(keytab).read_bytes())
+            eventually(lambda: health(port)["problems"] == [], "the problem's end")
+
+
+@pytest.mark.slow
+@pytest.mark.java
+@KINDS
+def test_a_broker_logs_in_to_its_controller_past_half_a_tickets_life_while_the_kdc_hangs(
+    own_realm, tmp_path, kind
+):
+    lifetime_s = 90
+    own_realm.administer("modprinc", "-maxlife", f"{lifetime_s}s", kerberos.BROKER)
+    cluster, controller, broker = cluster_of(kind, own_realm, tmp_path)
+    controller.properties["connections.max.reauth.ms"] = "2000"
+    with ExitStack() as stack:
+        for node in (controller, broker):
+            stack.callback(node.kill)
+        stack.push(cluster)
+        controller.start()
+        began_s = time.monotonic()
+        broker.start()
+        own_realm.kdc.set_paused(True)
+        stack.callback(own_realm.kdc.set_paused, False)
+        time.sleep(max(0, began_s + 0.7 * lifetime_s - time.monotonic()))
+        assert broker.ask(topic_request("t", [(1,)])).topics[0].error_code == 0
