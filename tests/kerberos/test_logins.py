@@ -54,9 +54,8 @@ def other(realm, tmp_path_factory):
 def broker(request, realm, other, tmp_path_factory):
     """Only alice may see the topic `hers`, and only bob `his`. The keytab also has the service `web`."""
     folder = tmp_path_factory.mktemp(request.param)
-    if request.param == "barnabas":
-        realm.administer("addprinc", "-randkey", "web/localhost")
-        realm.administer("ktadd", "-k", realm.login(kerberos.BROKER).keytab, "web/localhost")
+    realm.login("web/localhost")
+    realm.administer("ktadd", "-k", realm.login(kerberos.BROKER).keytab, "-norandkey", "web/localhost")
     certificates = Certificates(folder)
     pem = Path(certificates.keystore).read_bytes()
     key = load_pem_private_key(pem, None).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
