@@ -235,9 +235,9 @@ def publish_archives(*, whole: bool = True) -> None:
 GO_BUILD_TIMEOUT_S = 600
 
 
-def built_go(folder: Path) -> Path:
-    """Build a Go program once and return its path. Raises ToolchainMissingError."""
-    sources = sorted([*folder.glob("*.go"), folder / "go.mod", folder / "go.sum"])
+def built_go(folder: Path, module: str = "go") -> Path:
+    """Build a Go program once with MODULE.mod, and return its path. Raises ToolchainMissingError."""
+    sources = sorted([*folder.glob("*.go"), folder / f"{module}.mod", folder / f"{module}.sum"])
     digest = hashlib.sha256(b"\0".join(source.read_bytes() for source in sources)).hexdigest()[:12]
     target = cache_dir() / f"go-{folder.name}-{digest}"
     if target.exists():
@@ -251,7 +251,7 @@ def built_go(folder: Path) -> Path:
         partial = target.with_suffix(".partial")
         try:
             done = subprocess.run(
-                [go, "build", "-o", str(partial), "."],
+                [go, "build", f"-modfile={module}.mod", "-o", str(partial), "."],
                 cwd=folder,
                 capture_output=True,
                 text=True,

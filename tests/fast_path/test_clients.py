@@ -1,10 +1,13 @@
 """With default settings, real clients and followers stay on the fast path. Run with -s for the counts."""
 
+import shutil
 import subprocess
+import sys
 import threading
 import time
 from collections import Counter
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from itertools import cycle, islice
 
 import pytest
@@ -14,7 +17,7 @@ from harness import toolchain
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.cluster import Cluster, start_together
-from harness.jvm import java
+from harness.jvm import SIMPLE_LOGGER, java
 from harness.ports import free_ports
 from harness.security import AUTHORIZER, PASSWORD, add_acls, client_properties, sasl_listener
 from harness.waiting import retry, wait_until
@@ -24,6 +27,7 @@ from tests.interop.streams.word_count import Processor, lines_of, word_count
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
+PROGRAMS = toolchain.TESTS / "fast_path/programs"
 SECURED = AUTHORIZER | sasl_listener("USERS", "alice")
 SECURED["listener.security.protocol.map"] = "PLAINTEXT:PLAINTEXT,USERS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"
 SECURED["inter.broker.listener.name"] = "PLAINTEXT"
@@ -146,6 +150,82 @@ def test_95_percent_of_real_clients_steady_requests_take_the_fast_path(tmp_path,
             print(client.__name__, dict(counted))
             for api in ("Produce", "Fetch"):
                 assert counted[api, ""] >= 0.95 * of(api, counted), (client.__name__, counted)
+
+
+def old_java(bootstrap, topic):
+    jars = toolchain.release_jars("2.8.2", "kafka-clients")
+    classes = toolchain.compiled_java(toolchain.HARNESS / "java" / "checked")
+    command = [toolchain.java_command(), *toolchain.JVM_FLAGS, f"{SIMPLE_LOGGER}.defaultLogLevel=warn"]
+    return process(
+        [*command, "-cp", f"{jars}/*:{classes}", "CheckedClients", bootstrap, topic, "3", "2000", topic]
+    )
+
+
+def python_client(name, bootstrap, topic):
+    return process([sys.executable, str(PROGRAMS / "steady.py"), name, bootstrap, topic])
+
+
+def sarama(module, bootstrap, topic):
+    return process([toolchain.built_go(PROGRAMS / "sarama", module), bootstrap, topic])
+
+
+def kafka_go(bootstrap, topic):
+    return process(
+        [toolchain.built_go(toolchain.TESTS / "interop/go"), "kafka-go", "steady", bootstrap, topic]
+    )
+
+
+def node_client(name, bootstrap, topic):
+    folder = toolchain.installed_node(toolchain.TESTS / "interop/node", name).parent
+    return process(["node", folder / "steady.js", name, bootstrap, topic])
+
+
+@contextmanager
+def kcat(bootstrap, topic):
+    if shutil.which("kcat") is None:
+        toolchain.unavailable("there is no kcat")
+    lines = "while echo '" + "v" * 1100 + "'; do sleep 0.005; done"  # it reads its input by the kilobyte
+    with (
+        subprocess.Popen(["sh", "-c", lines], stdout=subprocess.PIPE) as source,
+        process(["kcat", "-q", "-b", bootstrap, "-G", topic, topic]),
+        subprocess.Popen(["kcat", "-P", "-b", bootstrap, "-t", topic], stdin=source.stdout) as producer,
+    ):
+        try:
+            yield
+        finally:
+            producer.kill()
+            source.kill()
+
+
+OTHER_CLIENTS = {
+    "java-2.8": old_java,
+    "kafka-python": partial(python_client, "kafka-python"),
+    "aiokafka": partial(python_client, "aiokafka"),
+    "sarama": partial(sarama, "go"),
+    "sarama-1.43": partial(sarama, "old"),
+    "kafka-go": kafka_go,
+    "kafkajs": partial(node_client, "kafkajs"),
+    "confluent-js": partial(node_client, "confluent"),
+    "kcat": kcat,
+}
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        name if name in ("kafka-python", "kafka-go") else pytest.param(name, marks=pytest.mark.slow)
+        for name in OTHER_CLIENTS
+    ],
+)
+@pytest.mark.timeout(1800)
+def test_95_percent_of_every_other_tested_clients_steady_requests_take_the_fast_path(tmp_path, name):
+    with standalone(tmp_path, False) as (_, port, (node,), make_topic):
+        make_topic("t")
+        with OTHER_CLIENTS[name](f"127.0.0.1:{port}", "t"):
+            counted = steady_requests([node.data_dir], "t")
+    print(name, dict(counted))
+    for api in ("Produce", "Fetch"):
+        assert counted[api, ""] >= 0.95 * of(api, counted), counted
 
 
 @pytest.mark.slow

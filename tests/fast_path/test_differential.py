@@ -5,7 +5,9 @@ from collections import Counter
 import pytest
 
 from barnabas.sim.disk import MemoryDisk
+from tests.fast_path.reference import without_extension
 from tests.fast_path.traffic import CONFIGS, compare
+from tests.fast_path.versions import play_versions
 from tests.support.efforts import seeds
 
 
@@ -78,3 +80,11 @@ def test_both_paths_agree_under_each_topic_setting(name, slow):
     values = CONFIGS[name]
     for seed, value in enumerate(values if slow else [values[len(values) // 2]]):
         assert compare(seed, 200, setting=(name, value))["Fetch"][""] > 5
+
+
+@pytest.mark.extended
+def test_each_version_of_each_request_takes_the_fast_path_and_gets_pythons_response():
+    found, declined = play_versions(is_fast=True)
+    assert declined == {}
+    assert found == without_extension(play_versions, is_fast=False).result()[0]
+    assert {api for api, *_ in found} == {"Produce", "Fetch", "OffsetCommit"}

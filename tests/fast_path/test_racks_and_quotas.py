@@ -4,8 +4,9 @@ import pytest
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
+from barnabas.protocol.record_batch import iter_batches
 from tests.fast_path.stage import Client, Racks, running
-from tests.fast_path.steady import PRODUCE, Steady
+from tests.fast_path.steady import FETCH, PRODUCE, Steady
 
 THREE = (1, 2, 3)
 
@@ -69,3 +70,34 @@ def test_a_request_quota_is_not_charged_for_the_combined_requests_of_others(monk
             limited.send(steady.produce_request(), PRODUCE)
         assert len(limited.responses) == 1
         assert not broker.services.metering.throttled
+
+
+@pytest.mark.parametrize("is_fast", [True, False])
+@pytest.mark.parametrize(
+    ("batch_bytes", "partitions"), [(16_000, 1), (16_000, 3), (11_000, 1), (1700, 1), (45_000, 1)]
+)
+def test_a_consumer_gets_nine_tenths_of_its_quota_and_is_sent_no_more_than_that(
+    is_fast, batch_bytes, partitions
+):
+    rate, seconds = 30_000, 100
+    with running(is_fast=is_fast, segment_bytes=1 << 24) as broker:
+        steady, clock = Steady(broker, partitions), broker.machine.clock
+        for _ in range(rate * (seconds + 10) // batch_bytes):
+            steady.produce(value=bytes(batch_bytes))
+        broker.set_quota("client-id", "app", "consumer_byte_rate", float(rate))
+        request = steady.fetch_request(1, max_bytes=50 << 20)
+        sent_bytes, useful_bytes, end_ms = 0, 0, clock.monotonic_ms() + seconds * 1000
+        while clock.monotonic_ms() < end_ms:
+            response = steady.client.ask(request, FETCH)
+            for one in response.responses[0].partitions if response.responses else ():
+                sent_bytes += len(one.records)
+                for _, header in iter_batches(one.records, allow_partial_tail=True):
+                    useful_bytes += header.batch_length + 12
+                    asked = next(
+                        at for at in request.topics[0].partitions if at.partition == one.partition_index
+                    )
+                    asked.fetch_offset = header.next_offset
+            clock.advance_ms(response.throttle_time_ms + 1)
+            broker.settle()
+        assert useful_bytes >= 0.9 * rate * seconds
+        assert sent_bytes <= rate * (seconds + 1)  # a new client starts with the credit of one second

@@ -22,6 +22,7 @@ from barnabas.fetch.service import Requested, Respond
 from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, FetchSession
 from barnabas.fetch.session_cache import INVALID_SESSION_ID
 from barnabas.fetch.session_partitions import SessionPartitions
+from barnabas.fetch.whole_batches import trim_cut_batches
 from barnabas.protocol import messages
 from barnabas.replica.fetch import (
     UNKNOWN_CLIENT,
@@ -233,9 +234,11 @@ class PendingFetch:
     def finish(self, outcome: FetchOutcome) -> None:
         """Note the outcome for the request log, charge it to the client's quota, and respond."""
         context = self._context
+        quota = context.fetch_quota
+        if quota is not None and outcome.records_bytes and not self._params.is_from_follower:
+            trim_cut_batches(outcome, context.services.replicas.partitions.by_name)
         if context.log_entry is not None:
             context.log_entry.fetched(outcome)
-        quota = context.fetch_quota
         self.respond(outcome, 0 if quota is None else quota.charge_fetch(outcome.records_bytes))
 
     def respond(self, outcome: FetchOutcome, throttle_time_ms: int = 0) -> None:

@@ -123,6 +123,7 @@ typedef struct {
     PyObject *grant, *segment, *position, *aborted;
     int64_t high_watermark, last_stable_offset, log_start_offset, start, length;
     bool is_recent, is_skipped;
+    bool is_short_and_cut; /* the limit ends the slice within a few batches */
 } Fetched;
 
 /* Reads `fetched->request`, of which only `bytes_left` of the fetch's limit remain (F6, F7, F10-F21). */

@@ -2,6 +2,8 @@
  * replica/partition.py and reason_to_respond in fetch/delayed_fetch.py. */
 #include "fast_path.h"
 
+enum { FEW_BATCHES = 16 }; /* as in fetch/whole_batches.py */
+
 typedef struct {
     int64_t high_watermark, last_stable, offset;
     PyObject *metadata; /* owned; `offset` with its position */
@@ -78,6 +80,8 @@ static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bo
     f->start = found.position;
     f->length = length > 0 && !*is_partial ? length : 0;
     f->is_recent = found.is_recent;
+    f->is_short_and_cut = f->length > found.size && f->length < end - found.position &&
+                          f->length < FEW_BATCHES * found.size;
     f->position = tuple_like(bounds->metadata, 3, (int64_t[]){offset, base_offset, found.position});
     return NULL;
 }

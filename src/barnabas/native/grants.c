@@ -26,7 +26,8 @@ PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, int64_t
     Py_XDECREF(number);
     PyObject *partition = look_up(SLOT(grants, partitions), key);
     if (!partition) return NULL;
-    if (topic_id != SLOT(grants, null_uuid) && !is_equal(topic_id, SLOT(partition, topic_id))) return NULL;
+    PyObject *no_id = SLOT(grants, null_uuid); /* a session has its own copy */
+    if (topic_id != no_id && !is_equal(topic_id, SLOT(partition, topic_id)) && !is_equal(topic_id, no_id)) return NULL;
     PyObject *log = SLOT(partition, log), *grant = SLOT(SLOT(log, watch), grant);
     /* These two change without notifying the watch. */
     if (SLOT(SLOT(log, directory), failure) != Py_None) return NULL;

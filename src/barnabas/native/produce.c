@@ -27,21 +27,22 @@ typedef struct {
     Writer out;
 } Produce;
 
-static bool has_valid_timestamps(const Produce *p, PyObject *grant, const Batch *batch, const RecordSummary *summary) {
-    int64_t highest, lowest;
-    return !__builtin_add_overflow(batch->base_timestamp, summary->highest, &highest) &&
+/* Also sets the batch's max timestamp to that of its records, because some clients leave it unset (P3). */
+static bool has_valid_timestamps(const Produce *p, PyObject *grant, Batch *batch, const RecordSummary *summary) {
+    int64_t lowest;
+    return !__builtin_add_overflow(batch->base_timestamp, summary->highest, &batch->max_timestamp) &&
            !__builtin_add_overflow(batch->base_timestamp, summary->lowest, &lowest) && lowest >= 0 &&
-           highest == batch->max_timestamp && highest - p->now_ms <= INT(grant, after_max_ms) &&
+           batch->max_timestamp - p->now_ms <= INT(grant, after_max_ms) &&
            p->now_ms - lowest <= INT(grant, before_max_ms);
 }
 
-static Decline check_summary(const Produce *p, PyObject *grant, const Batch *batch, const RecordSummary *summary) {
+static Decline check_summary(const Produce *p, PyObject *grant, Batch *batch, const RecordSummary *summary) {
     bool is_valid = summary->misplaced < 0 && (summary->keyless < 0 || !IS_TRUE(grant, needs_keys)) &&
                     (batch->attributes & LOG_APPEND_TIME || has_valid_timestamps(p, grant, batch, summary));
     return is_valid ? NULL : TEXT("records");
 }
 
-static Decline check_section(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
+static Decline check_section(const Produce *p, PyObject *grant, Batch *batch, Cursor section) {
     RecordSummary summary;
     bool is_whole = summarize_records(&section, batch->count, &summary) == batch->count && section.at == section.end;
     return is_whole ? check_summary(p, grant, batch, &summary) : TEXT("records");
@@ -64,7 +65,7 @@ static void postpone(Produce *p, const Batch *batch) {
     if (batches) append_new(batches, Py_BuildValue("nnii", start, end, codec, (int)batch->count));
 }
 
-static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
+static Decline check_records(Produce *p, PyObject *grant, Batch *batch) {
     Cursor stored = {batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end};
     int codec = batch->attributes & CODEC_MASK;
     if (codec == 0) return check_section(p, grant, batch, stored);
@@ -147,10 +148,10 @@ static Decline place_batch(Produce *p, Batch *batch, Write *write) {
 }
 
 /* Gives the write the start of the batch's header, with what the broker sets in it (P3). */
-static void stamp(const Produce *p, const Batch *batch, Write *write) {
+static void stamp(const Produce *p, const Batch *batch, Write *write, bool has_new_timestamp) {
     uint8_t *prefix = write->prefix;
     stamp_offset(batch, write);
-    if (!(batch->attributes & LOG_APPEND_TIME)) return;
+    if (!(batch->attributes & LOG_APPEND_TIME || has_new_timestamp)) return;
     write_int(prefix + ATTRIBUTES_AT, 2, batch->attributes);
     write_int(prefix + MAX_TIMESTAMP_AT, 8, batch->max_timestamp);
     PyObject *crc32c = SLOT(p->grants, crc32c), *body = view_of(write->body.at, write->body.end - write->body.at);
@@ -183,8 +184,12 @@ static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *writ
         postpone(p, batch);
     if (p->postponed) return NULL;
     if (!has_valid_crc(p->grants, batch)) return TEXT("records");
-    stamp(p, batch, write);
-    return check_records(p, grant, batch);
+    int64_t given_timestamp = batch->max_timestamp;
+    if ((decline = check_records(p, grant, batch))) return decline;
+    bool has_new_timestamp = batch->max_timestamp != given_timestamp;
+    if (has_new_timestamp && !fits_segment(grant, batch, write->position)) return TEXT("segment");
+    stamp(p, batch, write, has_new_timestamp);
+    return NULL;
 }
 
 static bool is_watched(PyObject *grant) {

@@ -85,7 +85,7 @@ func main() {
 		return
 	}
 	if len(os.Args) > 4 && os.Args[2] == "steady" {
-		runSteady(os.Args[3], os.Args[4], os.Args[5:])
+		runSteady(os.Args[1], os.Args[3], os.Args[4], os.Args[5:])
 		return
 	}
 	commands := bufio.NewScanner(os.Stdin)
