@@ -3,23 +3,43 @@
 uvicorn waits forever for the rest of a request, or for a peer to read its response. Connections are limited,
 so a few dozen stalled ones would lock out Prometheus and health probes. A loopback listener should not need a
 proxy for this.
+
+A response that has begun may take any time, as a download does. It is aborted only if its peer stops reading.
 """
 
 import asyncio
+import logging
+import socket
+import struct
+from contextlib import suppress
 
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 REQUEST_TIMEOUT_S = 30.0
-"""From the first byte of a request to the end of its response. The wait for that byte has the same limit."""
+"""From the first byte of a request to the start of its response.
+
+The wait for that byte has the same limit, and so has each wait for the peer to read more of the response.
+"""
+
+_PROGRESS_CHECK_S = 1.0
+_KERNEL_UNSENT_BYTES = 64 << 10
+"""Without this limit the kernel takes megabytes, and hides a slow peer's progress until a third is read."""
+
+_logger = logging.getLogger(__name__)
 
 
 class BoundedProtocol(H11Protocol):
     _due: asyncio.TimerHandle
     _is_idle = True
+    _progress_check: asyncio.TimerHandle | None = None
+    """Set while the transport holds bytes that the socket has not accepted."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._due = self.loop.call_later(REQUEST_TIMEOUT_S, transport.abort)
+        transport.set_write_buffer_limits(0)  # so that any unsent byte pauses writing
+        if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+            self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES)
+        self._due = self.loop.call_later(REQUEST_TIMEOUT_S, self._time_out)
 
     def data_received(self, data: bytes) -> None:
         if self._is_idle:
@@ -32,10 +52,56 @@ class BoundedProtocol(H11Protocol):
         self._restart_timeout()
         super().on_response_complete()
 
-    def _restart_timeout(self) -> None:
-        self._due.cancel()
-        self._due = self.loop.call_later(REQUEST_TIMEOUT_S, self.transport.abort)
+    def pause_writing(self) -> None:
+        super().pause_writing()
+        self._restart_timeout()
+        self._check_progress(0)
+
+    def resume_writing(self) -> None:
+        self._stop_progress_check()
+        self._restart_timeout()
+        super().resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._due.cancel()
+        self._stop_progress_check()
+        if self._is_responding and self.cycle.scope["http_version"] == "1.0":
+            # HTTP/1.0, which nginx uses by default, has no last chunk. Only a reset marks a body as cut off.
+            self._set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         super().connection_lost(exc)
+
+    @property
+    def _is_responding(self) -> bool:
+        return self.cycle is not None and self.cycle.response_started and not self.cycle.response_complete
+
+    def _check_progress(self, unsent_before: int) -> None:
+        """asyncio reports no progress within one large write, so this polls for it."""
+        unsent = self.transport.get_write_buffer_size()
+        if unsent < unsent_before:
+            self._restart_timeout()
+        self._progress_check = self.loop.call_later(_PROGRESS_CHECK_S, lambda: self._check_progress(unsent))
+
+    def _stop_progress_check(self) -> None:
+        if self._progress_check is not None:
+            self._progress_check.cancel()
+            self._progress_check = None
+
+    def _restart_timeout(self) -> None:
+        self._due.cancel()
+        self._due = self.loop.call_later(REQUEST_TIMEOUT_S, self._time_out)
+
+    def _time_out(self) -> None:
+        if self._progress_check is not None:
+            _logger.warning(
+                "aborting a response, because its client read nothing for %g s", REQUEST_TIMEOUT_S
+            )
+            self.transport.abort()
+        elif self._is_responding:  # the peer is waiting for us, as in a long search without a match
+            self._restart_timeout()
+        else:
+            self.transport.abort()
+
+    def _set_option(self, level: int, option: int, value: int | bytes) -> None:
+        if (own := self.transport.get_extra_info("socket")) is not None:
+            with suppress(OSError):  # the peer is gone, or this system lacks the option
+                own.setsockopt(level, option, value)

@@ -1,5 +1,8 @@
 """Connections to the metrics process time out if their peers stall."""
 
+import asyncio
+from types import SimpleNamespace
+
 import uvicorn
 from uvicorn.server import ServerState
 
@@ -9,6 +12,7 @@ from barnabas.web.bounded_protocol import REQUEST_TIMEOUT_S, BoundedProtocol
 class Timer:
     def __init__(self, delay_s, call):
         self.delay_s, self.call, self.is_set = delay_s, call, True
+        self.left_s = delay_s
 
     def cancel(self):
         self.is_set = False
@@ -24,6 +28,14 @@ class Loop:
         self.timers.append(Timer(delay_s, call))
         return self.timers[-1]
 
+    def advance(self, seconds):
+        for _ in range(seconds):
+            for timer in self.waiting:
+                timer.left_s -= 1
+                if timer.is_set and timer.left_s <= 0:
+                    timer.is_set = False
+                    timer.call()
+
     @property
     def waiting(self):
         return [timer for timer in self.timers if timer.is_set]
@@ -32,6 +44,13 @@ class Loop:
 class Transport:
     def __init__(self):
         self.is_aborted = False
+        self.unsent = 0
+
+    def set_write_buffer_limits(self, high):
+        self.high = high
+
+    def get_write_buffer_size(self):
+        return self.unsent
 
     def get_extra_info(self, name):
         return None
@@ -92,3 +111,44 @@ def test_a_lost_connection_cancels_its_timer():
     protocol, loop, _ = opened()
     protocol.connection_lost(None)
     assert not loop.waiting
+
+
+def responding():
+    protocol, loop, transport = opened()
+    protocol.data_received(b"GET")
+    protocol.cycle = SimpleNamespace(
+        response_started=True,
+        response_complete=False,
+        scope={"http_version": "1.1"},
+        message_event=asyncio.Event(),
+    )
+    return protocol, loop, transport
+
+
+def test_a_response_goes_on_while_its_peer_reads_and_is_aborted_when_that_stops(caplog):
+    protocol, loop, transport = responding()
+    transport.unsent = 1000
+    protocol.pause_writing()
+    for _ in range(5):
+        loop.advance(int(REQUEST_TIMEOUT_S) - 2)
+        transport.unsent -= 1
+    loop.advance(int(REQUEST_TIMEOUT_S) - 2)
+    assert not transport.is_aborted
+    protocol.data_received(b"sending is not reading")
+    loop.advance(3)
+    assert transport.is_aborted
+    assert "its client read nothing for 30 s" in caplog.text
+    protocol.connection_lost(None)
+    assert not loop.waiting
+
+
+def test_a_response_whose_peer_has_read_everything_may_take_any_time():
+    protocol, loop, transport = responding()
+    protocol.pause_writing()
+    protocol.resume_writing()
+    loop.advance(5 * int(REQUEST_TIMEOUT_S))
+    assert not transport.is_aborted
+    protocol.cycle.response_complete = True
+    protocol.on_response_complete()
+    loop.advance(int(REQUEST_TIMEOUT_S))
+    assert transport.is_aborted

@@ -1,7 +1,8 @@
 """A file that is made while it is sent, and whose making ends when the browser goes away."""
 
+import logging
 from collections.abc import AsyncIterator, Generator
-from contextlib import closing, suppress
+from contextlib import closing
 
 from anyio import CapacityLimiter, to_thread
 from starlette.responses import StreamingResponse
@@ -11,9 +12,13 @@ from barnabas.client.errors import ClientError
 
 DOWNLOADS_MAX = 8
 
+_logger = logging.getLogger(__name__)
+
 
 class Download(StreamingResponse):
     """A response of `pieces`. A ClientError leaves it incomplete, which a browser reports as a failure.
+
+    Every download that ends early is logged.
 
     Attributes:
         threads: where the pieces are made.
@@ -22,20 +27,31 @@ class Download(StreamingResponse):
     def __init__(self, name: str, pieces: Generator[bytes, None, None]) -> None:
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
         super().__init__(self._made(), headers=headers, media_type="application/x-ndjson")
+        self._name = name
         self._pieces = pieces
+        self._sent_bytes = 0
+        self._failure: str | None = "its connection was closed"
         self.threads: CapacityLimiter | None = None
         self.is_done = False
 
     async def _made(self) -> AsyncIterator[bytes]:
         while (piece := await to_thread.run_sync(self._next, limiter=self.threads)) is not None:
             yield piece
+            self._sent_bytes += len(piece)
 
     def _next(self) -> bytes | None:
         return next(self._pieces, None)
 
     async def stream_response(self, send: Send) -> None:
-        with suppress(ClientError):
+        try:
             await super().stream_response(send)
+        except ClientError as error:
+            self._failure = str(error)
+        except Exception:
+            self._failure = "an internal error"
+            raise
+        else:
+            self._failure = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -43,3 +59,10 @@ class Download(StreamingResponse):
                 await super().__call__(scope, receive, send)
         finally:
             self.is_done = True
+            if self._failure is not None:
+                _logger.warning(
+                    "the download of %r failed after %d bytes: %s",
+                    self._name,
+                    self._sent_bytes,
+                    self._failure,
+                )
