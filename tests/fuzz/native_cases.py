@@ -29,7 +29,11 @@ from barnabas.handlers.api import api_00_produce
 from barnabas.protocol import frames, messages, schema
 from barnabas.protocol.native_decoder import MESSAGES
 from barnabas.protocol.record_batch_builder import encode_records_in_python
-from barnabas.protocol.record_walk import find_record_in_python, walk_records_in_python
+from barnabas.protocol.record_walk import (
+    find_record_in_python,
+    may_have_key_in_python,
+    walk_records_in_python,
+)
 from barnabas.protocol.records import encode_record
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
@@ -88,6 +92,8 @@ def record_cases(rng):
     times = [rng.choice((0, random_scalar("int8", rng), random_scalar("int64", rng))) for _ in range(3)]
     wanted = section, count, *times[:2], rng.choice((-1, 0, 2, 1 << 40))
     yield native.extension.find_record, find_record_in_python, wanted
+    key = b"".join(records)[5 : 5 + rng.choice((0, 1, 3, 63))]  # often the start of the first key
+    yield native.extension.may_have_key, may_have_key_in_python, (section, key, rng.choice((0, 1, 2, 8)))
     verdicts = unpadded(bytes(rng.randrange(5) for _ in range(count % 8)))
     copied = section, verdicts, times[0], rng.choice((None, times[1])), rng.choice((None, times[2]))
     yield native.extension.keep_records, record_work.keep_records_in_python, copied

@@ -143,6 +143,7 @@ class Extension(Protocol):
     def find_record(
         self, section: Buffer, count: int, base_timestamp: int, timestamp_min: int, delta_min: int, /
     ) -> tuple[int, int, int] | None: ...
+    def may_have_key(self, section: Buffer, key: bytes, suffix_bytes: int, /) -> bool: ...
     def map_keys(
         self,
         section: Buffer,

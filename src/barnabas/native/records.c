@@ -1,4 +1,4 @@
-/* The records of a batch: validation for Produce, and the search for ListOffsets. */
+/* The records of a batch: validation for Produce, and the searches by time and by key. */
 #include "records.h"
 
 /* A smaller walk ends sooner than the GIL would change hands. */
@@ -53,4 +53,20 @@ PyObject *find_record(PyObject *Py_UNUSED(module), PyObject *args) {
     PyBuffer_Release(&view);
     if (is_found) return Py_BuildValue("LLn", timestamp, (long long)record.offset_delta, end);
     return index < count ? malformed(MALFORMED_RECORD, index, count) : Py_NewRef(Py_None);
+}
+
+PyObject *may_have_key(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer view;
+    const char *key;
+    Py_ssize_t key_bytes, suffix_bytes;
+    if (!PyArg_ParseTuple(args, "y*y#n", &view, &key, &key_bytes, &suffix_bytes)) return NULL;
+    Cursor in = {view.buf, (const uint8_t *)view.buf + view.len};
+    bool may_have = false;
+    for (Record record; !may_have && in.at < in.end;) {
+        if (!read_record(&in, &record)) may_have = true;
+        else if (record.key_size == key_bytes || (record.key_size > key_bytes && record.key_size - key_bytes == suffix_bytes))
+            may_have = memcmp(record.key_end - record.key_size, key, (size_t)key_bytes) == 0;
+    }
+    PyBuffer_Release(&view);
+    return PyBool_FromLong(may_have);
 }

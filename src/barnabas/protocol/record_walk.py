@@ -84,6 +84,25 @@ def find_record_in_python(
 find_record = accelerated("find_record", find_record_in_python)
 
 
+def may_have_key_in_python(section: Buffer, key: bytes, suffix_bytes: int, /) -> bool:
+    """Return whether a record's key is `key`, alone or followed by exactly `suffix_bytes` more bytes.
+
+    A malformed section also gives True, so that the caller decodes it and reports the error.
+    """
+    position, end = 0, len(section)
+    while position < end:
+        try:
+            position, _, _, start, size, _ = parse_record(section, position, end)
+        except DecodeError:
+            return True
+        if size in (len(key), len(key) + suffix_bytes) and section[start : start + len(key)] == key:
+            return True
+    return False
+
+
+may_have_key = accelerated("may_have_key", may_have_key_in_python)
+
+
 def malformed_record(index: int, count: int) -> DecodeError:
     return DecodeError(f"record {index} of {count} is truncated or malformed")
 
