@@ -23,6 +23,7 @@ from harness import security, toolchain
 from harness.console import Visitor, axe_source, console_broker, open_browser
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.console.download_server import failing, serving
 from tests.redrive.letters import spring_headers, spring_report, write
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
@@ -249,6 +250,47 @@ def test_a_long_search_goes_on_by_itself_can_be_stopped_and_fits_a_phone(page, b
         box = column(page, "Records", number).first.bounding_box()
         assert 0 <= box["x"] < box["x"] + box["width"] <= 375
     audit(page, "search-phone")
+
+
+def test_windowed_keys_are_found_by_following_the_hints_and_a_phone_shows_the_first_record(page, broker):
+    producer = client(Producer, broker)
+    for name, minute, count in (("ann", 0, 10), ("anna", 0, 32), ("ann", 1, 7)):
+        start_ms = 1_767_268_800_000 + minute * 60_000
+        producer.produce("per-minute", count.to_bytes(8), name.encode() + start_ms.to_bytes(8), partition=0)
+    producer.flush()
+    page.goto("/records?topic=per-minute")
+    labels = page.locator("label:has(select)").evaluate_all("all => all.map(one => one.firstChild.data)")
+    assert labels == ["Key format", "Value format", "Position", "View as"]
+    audit(page, "windows-raw")
+    page.set_viewport_size({"width": 375, "height": 700})
+    audit(page, "windows-raw-phone")
+    expect(column(page, "Records", 1).first).to_be_in_viewport(ratio=1)
+    follow(page, "link", "choose the key format time-window")
+    follow(page, "link", "choose the value format long")
+    submit(page, "Show", whole_key="ann")
+    expect(column(page, "Records", 4)).to_have_text([f"ann@2026-01-01T12:0{one}:00.000Z" for one in (1, 0)])
+    expect(column(page, "Records", 5)).to_have_text(["7", "10"])
+    expect(page.get_by_label("Key format")).to_be_visible()
+    expect(page.get_by_label("Header")).to_be_hidden()
+    audit(page, "windows-phone")
+    page.get_by_label("More fields").check()
+    expect(page.get_by_label("Header")).to_be_visible()
+    audit(page, "windows-phone-fields")
+    page.set_viewport_size({"width": 1280, "height": 720})
+    audit(page, "windows")
+    follow(page, "link", "2")
+    expect(card(page, "Key")).to_contain_text("ann@2026-01-01T12:01:00.000Z")
+    audit(page, "window")
+    page.set_viewport_size({"width": 375, "height": 700})
+    audit(page, "window-phone")
+
+
+def test_the_browser_reports_a_download_that_breaks_off_as_failed(page):
+    with serving(failing) as port:
+        page.set_content(f'<a href="http://127.0.0.1:{port}/">Download</a>')
+        with page.expect_download() as download:
+            page.get_by_role("link").click()
+        assert download.value.failure() is not None
 
 
 def test_the_fetches_page_shows_what_a_parked_fetch_waits_for(page, broker):

@@ -2,40 +2,17 @@
 
 import http.client
 import socket
-import threading
 import time
 from contextlib import closing, contextmanager
 
 import pytest
-import uvicorn
 
-from barnabas.client.errors import ClientError
 from barnabas.web import bounded_protocol
-from barnabas.web.console.download import Download
 from harness.waiting import wait_until
+from tests.console.download_server import failing, serving
 
 pytestmark = pytest.mark.extended
 TIMEOUT_S = 2.0
-
-
-@contextmanager
-def serving(pieces):
-    """Yield the port of a server whose response is a download of `pieces()`."""
-
-    async def app(scope, receive, send):
-        await Download("orders.jsonl", pieces())(scope, receive, send)
-
-    protocol = bounded_protocol.BoundedProtocol
-    config = uvicorn.Config(app, http=protocol, ws="none", loop="asyncio", lifespan="off", log_config=None)
-    server = uvicorn.Server(config)
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        thread = threading.Thread(target=server.run, args=([listener],))
-        thread.start()
-        try:
-            yield listener.getsockname()[1]
-        finally:
-            server.should_exit = True
-            thread.join()
 
 
 @contextmanager
@@ -52,11 +29,6 @@ def downloading(pieces):
 def endless():
     while True:
         yield bytes(1 << 16)
-
-
-def failing():
-    yield b"{}\n"
-    raise ClientError("offset 7 is out of range")
 
 
 @pytest.fixture

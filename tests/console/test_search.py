@@ -3,18 +3,20 @@
 import html
 import http.client
 import json
+import os
 import random
 import re
 import struct
+import subprocess
+import sys
 import time
 import uuid
 from datetime import UTC, datetime
 
 import pytest
-from click.testing import CliRunner
 from confluent_kafka import Producer
 
-from barnabas.cli.root import root
+from barnabas.client import consumer
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
 from barnabas.web.console.download import DOWNLOADS_MAX
@@ -22,6 +24,7 @@ from barnabas.web.console.visit import url
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.console.searching import consume, page, run, written
 
 NOON_MS = 1_767_268_800_000  # 2026-01-01T12:00Z
 WORDS = (
@@ -46,35 +49,6 @@ def broker(tmp_path_factory):
     with console_broker(tmp_path_factory.mktemp("search")) as running:
         yield running
     assert "Traceback" not in running.log_tail()
-
-
-def run(broker, *arguments, code=0, given=None):
-    done = CliRunner().invoke(root, [*arguments, "-b", broker.bootstrap], given, catch_exceptions=False)
-    assert code in (None, done.exit_code), done.output
-    return done
-
-
-def consume(broker, topic, *options):
-    return run(broker, "consume", topic, "--from-beginning", "--exit-at-end", *options)
-
-
-def written(broker, records, *, in_one_batch=False):
-    """Return a new topic with the records, each given as arguments of `produce`."""
-    with Wire(broker.port) as wire:
-        wire.make_topic(topic := f"t-{uuid.uuid4().hex[:8]}", retention_ms="-1")
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 50 * in_one_batch})
-    for record in records:
-        producer.produce(topic, **record)
-        if not in_one_batch:
-            producer.flush()
-    producer.flush()
-    return topic
-
-
-def page(broker, path="/records", **query):
-    status, text = Visitor(broker.url)(url(path, **query))
-    assert status == 200, text
-    return text
 
 
 def offsets_in(text):
@@ -341,6 +315,106 @@ def test_numbers_are_produced_shown_searched_and_copied(broker):
     assert len({consume(broker, one, "-f", "{key}{value}").stdout_bytes for one in (topic, copy)}) == 1
 
 
+def test_a_key_that_fits_its_format_is_compared_only_as_a_number(broker):
+    keys = (struct.pack(">i", 1234), b"1234", b"abcd", struct.pack(">i", 11234), b"abc")
+    topic = written(broker, [{"key": key, "value": "v"} for key in keys])
+    expected = {"1234": [0], "825373492": [1], "abcd": [], "abc": [4], r"\0\0\x04\xd2": [0]}
+    for typed, offsets in expected.items():
+        done = consume(broker, topic, "--key-format", "int", "--key", typed, "-f", "{offset} ")
+        assert list(map(int, done.stdout.split())) == offsets, typed
+        assert offsets_in(page(broker, topic=topic, key_format="int", whole_key=typed)) == offsets, typed
+    assert offsets_in(page(broker, topic=topic, whole_key="abc")) == [4]
+    assert "does not fit the key format" in page(broker, topic=topic, key_format="int", whole_key="abcd")
+
+
+def test_a_search_for_a_small_number_decodes_only_the_batch_with_that_key(broker, monkeypatch):
+    seven = struct.pack(">q", 7)
+    topic = written(broker, [{"key": struct.pack(">q", key), "value": seven} for key in range(10)])
+    decoded, decode = [], consumer.fetched_records
+    monkeypatch.setattr(consumer, "fetched_records", lambda *batch: decoded.append(batch) or decode(*batch))
+    assert consume(broker, topic, "--key-format", "long", "--key", "7", "-f", "{offset}").stdout == "7"
+    assert len(decoded) == 1
+
+
+def test_the_console_skips_the_batches_without_a_whole_key(broker):
+    # The console counts each key that it decodes in vain, and a skipped batch has none.
+    keys = (struct.pack(">q", 7), b"\0\0\0\0\0\0\0\7!")
+    topic = written(broker, [{"key": key, "value": struct.pack(">q", 7)} for key in keys])
+    assert "could not be decoded" in page(broker, topic=topic, key_format="long", key="7")
+    text = page(broker, topic=topic, key_format="long", whole_key="7")
+    assert ("Read 2 records, of which 1 matched" in text, "could not be decoded" in text) == (True, False)
+
+
+def test_browsing_binary_numbers_names_their_format(broker):
+    topic = written(broker, [{"key": struct.pack(">i", 1), "value": struct.pack(">q", 10)}] * 2)
+    done = consume(broker, topic)
+    assert (done.stderr.count("add --value-format long"), "--key-format" in done.stderr) == (1, False)
+    assert "add --key-format int" in consume(broker, topic, "-o", "json").stderr
+    for options in (["-q"], ["--value-format", "long"]):
+        assert "add --" not in consume(broker, topic, *options).stderr
+    for path in ("/records", "/record"):
+        text = page(broker, path, topic=topic, key_format="int")
+        assert re.findall(r"choose the (\w+) format (\w+)", text) == [("value", "long")]
+
+
+def test_different_bytes_never_look_the_same_in_the_console(broker):
+    numbers = [struct.pack(">q", number) for number in (9, 10, 32, 0x0901, 0x0A01, 0x2001)]
+    values = [*numbers, b"ann", b"ann ", b"ann\n", b"\nann", b" ", b"\n", b"\0", rb"\x00"]
+    text = page(broker, topic=written(broker, [{"value": value} for value in values]))
+    cells = re.findall('<td class="value">(.*?)</td>', text, re.DOTALL)
+    assert len({" ".join(re.sub("<.*?>", " ", cell).split()) for cell in cells}) == len(values)
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not hasattr(os, "openpty"), reason="needs a terminal")
+def test_a_terminal_gets_binary_data_with_escapes(broker):
+    topic = written(
+        broker, [{"value": value} for value in (struct.pack(">h", 10), struct.pack(">h", 32), "é\\")]
+    )
+    screen, terminal = os.openpty()
+    command = [
+        sys.executable,
+        "-m",
+        "barnabas",
+        "consume",
+        topic,
+        "-b",
+        broker.bootstrap,
+        "-q",
+        "-f",
+        "{value}|",
+    ]
+    with open(screen, "rb", buffering=0) as shown, open(terminal, "wb") as output:
+        subprocess.run([*command, "--from-beginning", "--exit-at-end"], stdout=output, check=True)
+        assert shown.read(100).decode() == "\\x00\\n|\\x00\\x20|é\\|"
+
+
+def test_a_window_is_produced_in_the_console_and_a_key_without_one_is_shown_as_stored(broker):
+    topic = written(broker, [{"key": "ann", "value": "v"}])
+    form = {"key": "ann@2026-01-01T12:00Z", "key_encoding": "time-window", "value": "v"}
+    assert Visitor(broker.url)(url("/produce", topic=topic), form)[0] == 303
+    assert Visitor(broker.url)(url("/produce", topic=topic), form | {"key": "ann"})[0] == 400
+    done = consume(broker, topic, "--key-format", "time-window", "--key", "ann", "-f", "{key} ")
+    assert (done.stdout, "at least 8 bytes" in done.stderr) == ("ann ann@2026-01-01T12:00:00.000Z ", True)
+    assert "at least 8 bytes" in page(broker, topic=topic, key_format="time-window", whole_key="ann")
+    line = '{"key": "a", "value": "v", "key_format": "time-window", "key_window": {"start_ms": "x"}}'
+    assert "needs start_ms" in run(broker, "produce", topic, "--input", "json", given=line, code=1).stderr
+
+
+@pytest.mark.extended
+def test_a_window_goes_around_a_protobuf_key(broker, tmp_path):
+    (tmp_path / "k.proto").write_text('syntax = "proto3"; message User { string name = 1; }')
+    keys = [b"\n\3" + name + struct.pack(">q", NOON_MS) for name in (b"ann", b"bob")]
+    topic, copy = written(broker, [{"key": key, "value": "v"} for key in keys]), written(broker, [])
+    proto = "--proto", str(tmp_path), "--key-message", "User"
+    search = *proto, "--key-format", "time-window", "--key", '{"name": "ann"}'
+    shown = consume(broker, topic, *search, "-f", "{key}").stdout
+    assert shown.replace(" ", "") == '{"name":"ann"}@2026-01-01T12:00:00.000Z'
+    lines = consume(broker, topic, *search, "-o", "json").stdout
+    run(broker, "produce", copy, "--input", "json", *proto, given=lines)
+    assert consume(broker, copy, "-f", "{key}").stdout_bytes == keys[0]
+
+
 def test_a_download_has_all_matches_as_produce_reads_them(broker):
     records = [one | {"key": b"k%d" % (at % 2)} for at, one in enumerate(any_records(random.Random(1), 80))]
     topic, copy = written(broker, records, in_one_batch=True), written(broker, [])
@@ -376,6 +450,8 @@ def test_downloads_are_limited_end_with_their_clients_and_never_look_complete_af
     with pytest.raises(http.client.IncompleteRead):
         stalled[0][1].read()
     stalled[0][0].close()
+    logged = r"the download of 'large.jsonl' failed after \d+ bytes: large-0: offset \d+ is out of range"
+    wait_until(lambda: re.search(logged, broker.log_tail()), "the failure in the log")
 
 
 def test_a_config_takes_a_duration_and_an_internal_topic_offers_no_change(broker, timed):

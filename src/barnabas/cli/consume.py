@@ -29,6 +29,7 @@ from barnabas.cli.options import (
 from barnabas.cli.output import print_notice, print_warning
 from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
+from barnabas.cli.record_display import Render, for_terminal, with_format_hints
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
@@ -45,6 +46,7 @@ from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
+from barnabas.client.key_formats import KEY_FORMATS
 from barnabas.client.membership import Membership
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
@@ -264,7 +266,7 @@ def command(
     )
     _check_combinations(click.get_current_context().params, wanted)
     as_text, decoder = _template(output, template, null), _decoder(timeout, **decoding)
-    render = decoder.renderer(as_text) if decoder else as_text or record_to_json
+    render = _renderer(as_text, template, decoder, quiet=quiet)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
@@ -298,6 +300,23 @@ def command(
     )
 
 
+def _renderer(
+    as_text: Render | None, template: str | None, decoder: PartDecoder | None, *, quiet: bool
+) -> Render:
+    """Return the function that decodes and formats a record, and suggests formats for what it shows raw."""
+    if as_text is not None and sys.stdout.isatty():
+        as_text = for_terminal(as_text)
+    render = decoder.renderer(as_text) if decoder else as_text or record_to_json
+    if quiet:
+        return render
+    shown = "{key}{value}" if as_text is None else template or _PLAIN_TEMPLATE
+    decoded = decoder.parts if decoder else ()
+    chosen = {part: "text" for part in ("key", "value") if f"{{{part}}}" in shown and part not in decoded}
+    if "key" in chosen and decoder and decoder.key_window:
+        chosen["key"] = decoder.key_window.name
+    return with_format_hints(render, chosen)
+
+
 def _default_start(is_from_beginning: bool, has_hint: bool) -> str:
     if has_hint and not is_from_beginning:
         print_notice(_STARTS_AT_END)
@@ -313,10 +332,13 @@ def _completed(wanted: RecordFilter, decoder: PartDecoder | None, from_time_ms: 
         wanted = replace(wanted, number_headers=BINARY_NUMBERS)
     if decoder is None:
         return wanted
-    # A key is looked for in its encoded form, so that batches can be skipped.
-    key_format = decoder.formats.get("key")
-    parts = [part for part in decoder.parts if part != "key" or key_format is None]
-    return replace(wanted, decode=decoder.decode, decoded_parts=parts, key_format=key_format)
+    return replace(
+        wanted,
+        decode=decoder.decode,
+        decoded_parts=decoder.parts,
+        key_format=decoder.formats.get("key"),
+        key_window=decoder.key_window,
+    )
 
 
 def _check_combinations(given: dict[str, Any], wanted: RecordFilter) -> None:
@@ -452,9 +474,10 @@ def _decoder(
     formats = number_formats(key_format, value_format)
     if both := sorted(messages.keys() & formats.keys()):
         raise click.UsageError(f"--{both[0]}-format excludes a Protobuf message for the {both[0]}")
-    if schema_registry is None and not messages and not formats:
+    window = KEY_FORMATS[key_format or "text"].window
+    if schema_registry is None and not messages and not formats and window is None:
         return None
-    return PartDecoder(schema_registry, timeout_s, map_entries, messages, formats)
+    return PartDecoder(schema_registry, timeout_s, map_entries, messages, formats, key_window=window)
 
 
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:

@@ -15,6 +15,7 @@ from typing import Any
 
 from barnabas.base.time_text import parse_time_ms
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.key_formats import KEY_FORMATS
 from barnabas.client.number_formats import NUMBER_FORMATS
 
 RECORD_BYTES_MAX = 256 * 1024 * 1024
@@ -23,7 +24,7 @@ RECORD_BYTES_MAX = 256 * 1024 * 1024
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _JSON_FIELDS = {"topic", "partition", "offset", "timestamp_ms", "timestamp_type", "key", "value", "headers"}
-_JSON_FIELDS |= {
+_JSON_FIELDS |= {"key_window"} | {
     f"{part}_{note}"
     for part in ("key", "value")
     for note in ("schema_id", "error", "message", "encoded_null", "format")
@@ -62,6 +63,8 @@ class InputRecord:
     """The Protobuf message to encode the key as."""
 
     value_message: str | None = None
+    key_window: bytes = b""
+    """The window of Kafka Streams to append to the key, once that is encoded."""
 
 
 class InputError(ValueError):
@@ -207,6 +210,7 @@ def record_from_json(
             timestamp_ms=_integer(document, "timestamp_ms"),
             key_message=str(document.get("key_message") or "") or None,
             value_message=str(document.get("value_message") or "") or None,
+            key_window=_key_window(document),
         )
     except json.JSONDecodeError as error:
         hint = f"; {_ONE_PER_LINE}" if error.pos >= len(error.doc) or error.msg == "Extra data" else ""
@@ -222,9 +226,11 @@ def record_from_json(
 def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:
     content = document.get(name)
     if content is not None and name not in as_json and f"{name}_format" in document:
-        if (chosen := NUMBER_FORMATS.get(str(document[f"{name}_format"]))) is None:
-            raise InputError(f'"{name}_format" must be one of {", ".join(NUMBER_FORMATS)}')
-        return chosen.encode(dict(_field_texts(text))[name])
+        known = KEY_FORMATS if name == "key" else NUMBER_FORMATS
+        if (format_name := str(document[f"{name}_format"])) not in known:
+            raise InputError(f'"{name}_format" must be one of {", ".join(known)}')
+        if (number := KEY_FORMATS[format_name].number) is not None:
+            return number.encode(dict(_field_texts(text))[name])
     is_bytes = isinstance(content, str) or (isinstance(content, dict) and list(content) == ["base64"])
     if content is None and name in as_json and document.get(f"{name}_encoded_null") is True:
         return b"null"  # an encoded null, which is no tombstone
@@ -232,6 +238,18 @@ def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[s
         return bytes_from_json(content)
     # Encoding it again would round numbers and reformat the user's text.
     return dict(_field_texts(text))[name].encode()
+
+
+def _key_window(document: dict[str, Any]) -> bytes:
+    chosen = KEY_FORMATS.get(str(document.get("key_format")))
+    if chosen is None or chosen.window is None:
+        if document.get("key_window") is not None:
+            raise InputError('"key_window" needs a "key_format" such as time-window or session-window')
+        return b""
+    try:
+        return b"" if document.get("key") is None else chosen.window.from_times(document.get("key_window"))
+    except ValueError as error:
+        raise InputError(f'"key_window": {error}') from None
 
 
 def _field_texts(text: str) -> Iterator[tuple[str, str]]:

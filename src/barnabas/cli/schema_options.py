@@ -14,6 +14,7 @@ from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord
 from barnabas.cli.root import CommandFailed
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.key_formats import KEY_FORMATS, KeyFormat, WindowFormat
 from barnabas.client.number_formats import NUMBER_FORMATS, NumberFormat, as_json
 from barnabas.client.record_json import record_document
 
@@ -65,21 +66,26 @@ def proto_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def format_options(command: Callable[..., None]) -> Callable[..., None]:
-    for part in ("value", "key"):
-        command = click.option(
-            f"--{part}-format",
-            type=click.Choice(["text", *NUMBER_FORMATS], case_sensitive=False),
-            metavar="FORMAT",
-            help=f"The {part}s' type, as Java's serializers write it: {', '.join(NUMBER_FORMATS)}.  "
-            "[default: text]",
-        )(command)
-    return command
+    command = click.option(
+        "--value-format",
+        type=click.Choice(["text", *NUMBER_FORMATS], case_sensitive=False),
+        metavar="FORMAT",
+        help=f"The values' type, as Java's serializers write it: {', '.join(NUMBER_FORMATS)}.  "
+        "[default: text]",
+    )(command)
+    return click.option(
+        "--key-format",
+        type=click.Choice(list(KEY_FORMATS), case_sensitive=False),
+        metavar="FORMAT",
+        help="The keys' type, as for --value-format. For the windowed keys of Kafka Streams, time-window or "
+        "session-window, or with an inner type such as time-window:long.  [default: text]",
+    )(command)
 
 
 def number_formats(key: str | None, value: str | None) -> dict[str, NumberFormat]:
     """Return the formats that `format_options` choose for "key" and "value"."""
-    chosen = {"key": key, "value": value}
-    return {part: NUMBER_FORMATS[name] for part, name in chosen.items() if name in NUMBER_FORMATS}
+    chosen = {"key": KEY_FORMATS[key or "text"].number, "value": NUMBER_FORMATS.get(value or "text")}
+    return {part: number for part, number in chosen.items() if number is not None}
 
 
 def local_messages(paths: Sequence[Path], key: str | None, value: str | None) -> dict[str, "LocalMessage"]:
@@ -128,7 +134,7 @@ class PartDecoder:
     """Decodes keys and values to JSON, and warns of the first few that do not fit their schemas.
 
     `messages` decode the "key" and "value", unless there is a schema id and a registry at `url`.
-    `formats` come before both.
+    `formats` come before both. With a `key_window`, they all apply to the inner key.
 
     Attributes:
         parts: those of "key" and "value" that it may decode.
@@ -141,6 +147,8 @@ class PartDecoder:
         map_entries: MapEntries = None,
         messages: Mapping[str, "LocalMessage"] | None = None,
         formats: Mapping[str, NumberFormat] | None = None,
+        *,
+        key_window: WindowFormat | None = None,
     ) -> None:
         from barnabas.registry import serde
         from barnabas.registry.errors import DataError
@@ -152,7 +160,7 @@ class PartDecoder:
             self._decoder = serde.Decoder(
                 registry_client(url, timeout_s).by_id, Style(map_entries=map_entries)
             )
-        self.formats = formats or {}
+        self.formats, self.key_window = formats or {}, key_window
         self.parts = ("key", "value") if url is not None else tuple({**self._messages, **self.formats})
 
     def decode(self, record: ConsumedRecord, name: str, notes: dict[str, Any] | None = None) -> bytes | None:
@@ -209,9 +217,23 @@ class PartDecoder:
     def _render(self, template: Callable[[ConsumedRecord], bytes] | None, record: ConsumedRecord) -> bytes:
         decoded: dict[str, Any] = {}
         notes: dict[str, Any] = {}
-        for name in self.parts:
+        parts, window = self.parts, b""
+        if self.key_window is not None and record.key is not None:
+            try:
+                inner, window = self.key_window.split(record.key)
+                record = record._replace(key=inner)
+            except ValueError as error:
+                self._report(record, "key", error, notes)
+                parts = tuple(name for name in parts if name != "key")
+        for name in parts:
             if (text := self.decode(record, name, None if template else notes)) is not None:
                 decoded[name] = text
+        if self.key_window is not None and window:
+            if template is not None:
+                decoded["key"] = decoded.get("key", inner) + self.key_window.to_text(window)
+            number = self.formats.get("key") if "key_format" in notes else None
+            notes["key_format"] = KeyFormat(self.key_window, number).name
+            notes["key_window"] = self.key_window.times(window)
         if template is not None:
             return template(record._replace(**decoded))
         fields = (
@@ -249,6 +271,7 @@ class Encoder:
     def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
         self._encoders: dict[str, Callable[..., bytes]] = {}
         self._formats = number_formats(options.get("key_format"), options.get("value_format"))
+        self._key_window = KEY_FORMATS[options.get("key_format") or "text"].window
         given = [name for name, value in options.items() if value not in (None, ()) and "format" not in name]
         for part in self._formats:
             if others := [name for name in given if name.startswith(part)]:
@@ -290,6 +313,7 @@ class Encoder:
 
     def encode(self, record: InputRecord) -> InputRecord:
         """Return the record with its non-null `parts` encoded by their schemas, or raise InputError."""
+        record = self._with_window_apart(record)
         for part, chosen in self._formats.items():
             if (data := getattr(record, part)) is not None:
                 try:
@@ -305,7 +329,22 @@ class Encoder:
                 except ValueError as error:
                     raise InputError(f"the {part} does not fit its schema: {error}") from None
                 record = replace(record, **encoded)
+        if record.key is not None and record.key_window:
+            record = replace(record, key=record.key + record.key_window, key_window=b"")
         return record
+
+    def _with_window_apart(self, record: InputRecord) -> InputRecord:
+        """Return the record with the window of a key such as ann@START moved to `key_window`."""
+        if self._key_window is None or record.key is None or record.key_window:
+            return record
+        text = record.key
+        try:
+            if "key" in self.parts and text.startswith(b'"') and text.endswith(b'"'):  # from a JSON line
+                text = json.loads(text).encode()
+            inner, window = self._key_window.split_text(text)
+        except ValueError as error:
+            raise InputError(f"the key does not fit --key-format: {error}") from None
+        return replace(record, key=inner, key_window=window)
 
 
 def _encode_local(chosen: "LocalMessage", text: str, message: str | None = None) -> bytes:

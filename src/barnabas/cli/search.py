@@ -1,6 +1,7 @@
 """The options with which `consume` searches a topic, and the state of such a search."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -9,8 +10,9 @@ import click
 from barnabas.cli.options import ParamType
 from barnabas.cli.output import print_notice
 from barnabas.cli.progress import SearchProgress
+from barnabas.cli.record_display import format_hint
 from barnabas.client.consumer import ConsumedRecord, part_of
-from barnabas.client.number_formats import likely_encodings
+from barnabas.client.key_formats import KeyFormat, likely_formats
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.protocol.records import first_key_and_value
@@ -67,7 +69,7 @@ def search_options(command: Callable[..., None]) -> Callable[..., None]:
         type=WantedText(),
         multiple=True,
         metavar="TEXT",
-        help="Show only records with exactly this key; if repeated, any of them.",
+        help="Show only records with exactly this key, in any window; if repeated, any of them.",
     )(command)
 
 
@@ -83,10 +85,13 @@ class Search:
         self._quiet = quiet
         self._samples = 0
         self._hints: dict[str, None] = {}
+        self._key_format = KeyFormat(wanted.key_window, wanted.key_format)
         for key in wanted.keys:
+            inner = key
+            with suppress(ValueError):
+                inner = wanted.key_window.split_text(key)[0] if wanted.key_window else key
             try:
-                if wanted.key_format:
-                    wanted.key_format.encode(key.decode(errors="replace"))
+                KeyFormat(number=wanted.key_format).encode(inner)
             except ValueError as error:
                 self._hints[f"--key does not fit --key-format: {error}"] = None
         self.progress = SearchProgress(quiet=quiet)
@@ -112,18 +117,16 @@ class Search:
     def _sample(self, key: bytes | None, value: bytes | None) -> None:
         self._samples += 1
         for part, data in (("key", key), ("value", value)):
-            is_searched = part in self._wanted.searched_parts and part not in self._wanted.decoded_parts
-            if part == "key" and (form := self._wanted.key_format):
-                if data and part in self._wanted.searched_parts and len(data) != form.size:
-                    self._hints[
-                        f"--key-format {form.name} takes {form.size} bytes, but a key has {len(data)}"
-                    ] = None
+            if not data or part not in self._wanted.searched_parts:
                 continue
-            for name in likely_encodings(data) if is_searched else ():
-                hint = f"the {part}s look like numbers; add --{part}-format {name} to search them"
-                if name == "schema":
-                    hint = f"the {part}s start with a schema id; add --schema-registry URL to decode them"
-                self._hints[hint] = None
+            chosen = self._key_format if part == "key" else KeyFormat()
+            try:
+                chosen.check(data)
+            except ValueError as error:
+                self._hints[f"a key does not fit --key-format: {error}"] = None
+            for name in likely_formats(part, data, chosen.name):
+                if part not in self._wanted.decoded_parts or "window" in name:
+                    self._hints[format_hint(part, name, "search")] = None
 
     def explain_no_match(self) -> None:
         """If nothing has matched, say which option would decode the records."""

@@ -8,10 +8,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from barnabas.client.shown_text import is_binary
+
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,30}")
 _DECIMAL: Final = re.compile(r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|Infinity)|NaN")
 _UUID: Final = re.compile(r"-".join(f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)))
 _FLOAT_DIGITS_MAX: Final = 9
+_DOUBLE_STARTS: Final = b"\x3f\x40\x41\xbf\xc0\xc1"
+"""The first bytes of the doubles whose magnitude is from about 0.00003 to 8 billion."""
 
 
 class NumberFormat(NamedTuple):
@@ -28,6 +32,14 @@ class NumberFormat(NamedTuple):
             raise ValueError(f"the format {self.name} takes {self.size} bytes, not {len(data)}")
         return self.to_text(data)
 
+    def fits(self, data: bytes) -> bool:
+        """Whether `decode` accepts a key or value."""
+        try:
+            self.decode(data)
+        except ValueError:
+            return False
+        return True
+
     def encode(self, text: str) -> bytes:
         """Return the bytes for a text, which may be quoted as in JSON, or raise ValueError."""
         return self.from_text(text.strip().removeprefix('"').removesuffix('"'))
@@ -40,10 +52,16 @@ def as_json(text: str) -> str:
 
 def likely_encodings(data: bytes | None) -> list[str]:
     """Guess why a search for text cannot match a key or value: "schema", or the name of a number format."""
-    if not data or data[0]:
+    if not data:
+        return []
+    if len(data) == 8 and data[0] in _DOUBLE_STARTS and is_binary(data):
+        return ["double"]
+    if data[0] not in (0, 0xFF):
         return []
     # Schema ids are small, so one is not taken for the start of a large long, such as a time.
-    has_schema_id = len(data) > 4 and any(data[1:5]) and (len(data) != 8 or not any(data[1:3]))
+    has_schema_id = (
+        not data[0] and len(data) > 4 and any(data[1:5]) and (len(data) != 8 or not any(data[1:3]))
+    )
     number = {2: "short", 4: "int", 8: "long"}.get(len(data))
     return [name for name in ("schema" if has_schema_id else None, number) if name]
 

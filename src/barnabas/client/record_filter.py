@@ -6,14 +6,30 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
+from typing import NamedTuple
 
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.key_formats import WindowFormat
 from barnabas.client.number_formats import NumberFormat
 from barnabas.client.search_text import Bytes, SearchText
 from barnabas.protocol.record_batch import BatchHeader, TimestampType
 
 Decode = Callable[[ConsumedRecord, str], bytes | None]
 """Returns a record's "key" or "value" as text or JSON, or None if it has no schema or does not fit that."""
+
+
+class _WantedKey(NamedTuple):
+    """One meaning of a typed key.
+
+    Attributes:
+        number: its bytes in the key format, if it fits that.
+        window: the stored window that it names, or None for all.
+    """
+
+    typed: bytes
+    text: SearchText
+    number: bytes | None
+    window: bytes | None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,7 +46,8 @@ class RecordFilter:
         decode: the conditions apply to a key or value as this decodes it.
         decoded_parts: those of "key" and "value" that `decode` may decode.
         may_decode_in: given a part and a batch's uncompressed records, False if `decode` decodes none.
-        key_format: `keys` are also looked for in this encoding.
+        key_format: a stored key that fits it is compared with `keys` as a number, and any other as text.
+        key_window: it follows each key. `key_format` and `decode` apply to the inner key.
         number_headers: the names of the headers that are displayed as big-endian integers.
         is_hex: the texts may also be bytes in hexadecimal.
     """
@@ -47,19 +64,26 @@ class RecordFilter:
     decoded_parts: Collection[str] = ()
     may_decode_in: Callable[[str, Bytes], bool] = lambda _part, _records: True
     key_format: NumberFormat | None = None
+    key_window: WindowFormat | None = None
     number_headers: Collection[str] = ()
     is_hex: bool = False
 
     @cached_property
-    def _keys(self) -> list[SearchText]:
+    def _keys(self) -> list[_WantedKey]:
         found = []
         for typed in _given(self.key, *self.keys):
-            wholes = []
-            if self.key_format is not None:
-                with suppress(ValueError):  # a key that does not fit the format is displayed as it is
-                    wholes.append(self.key_format.encode(typed.decode()))
-            found.append(SearchText(typed, wholes))
+            found.append(self._wanted_key(typed, None))  # an inner key may itself end like a window
+            if self.key_window is not None:
+                with suppress(ValueError):
+                    found.append(self._wanted_key(*self.key_window.split_text(typed)))
         return found
+
+    def _wanted_key(self, typed: bytes, window: bytes | None) -> _WantedKey:
+        number = None
+        if self.key_format is not None:
+            with suppress(ValueError):  # a key that does not fit the format is displayed as it is
+                number = self.key_format.encode(typed.decode())
+        return _WantedKey(typed, SearchText(typed, _given(number), is_hex=self.is_hex), number, window)
 
     @cached_property
     def _pieces(self) -> list[tuple[str, list[SearchText]]]:
@@ -103,32 +127,65 @@ class RecordFilter:
         for part, texts in self._pieces:
             if (stored := getattr(record, part)) is None:
                 return False
-            decoded = self.decode(record, part) if part in self.decoded_parts else None
+            decoded = self._displayed(record, part)
             for text in texts:
                 if not (text.is_in(decoded or stored) or (text.has_escapes and text.is_in(stored))):
                     return False
         return True
 
+    def _decoded(self, record: ConsumedRecord, part: str) -> bytes | None:
+        return self.decode(record, part) if part in self.decoded_parts else None
+
+    def _displayed(self, record: ConsumedRecord, part: str) -> bytes | None:
+        """Return the "key" or "value" as it is displayed, or None if that is as it is stored."""
+        if part == "value" or self.key_window is None:
+            return self._decoded(record, part)
+        try:
+            inner, window = self.key_window.split(record.key or b"")
+        except ValueError:
+            return None
+        return (self._decoded(record._replace(key=inner), "key") or inner) + self.key_window.to_text(window)
+
     def _has_key(self, record: ConsumedRecord) -> bool:
         if record.key is None:
             return False
-        for key in self._keys:
-            if key.equals(record.key):
+        if self.key_window is None:
+            return self._is_among(record, record.key, self._keys)
+        if any(
+            key.window is None and key.number is None and key.text.equals(record.key) for key in self._keys
+        ):
+            return True
+        try:
+            inner, window = self.key_window.split(record.key)
+        except ValueError:  # it is displayed as it is stored
+            return any(key.window is None and key.typed == record.key for key in self._keys)
+        keys = [key for key in self._keys if key.window in (None, window)]
+        return self._is_among(record._replace(key=inner), inner, keys)
+
+    def _is_among(self, record: ConsumedRecord, stored: bytes, keys: Sequence[_WantedKey]) -> bool:
+        """Whether one of `keys` is the record's key, which is `stored` and has no window."""
+        if self.key_format is not None and self.key_format.fits(stored):
+            return any(_is_number_key(key, stored) for key in keys)
+        for key in keys:
+            if key.text.equals(stored):
                 return True
-        decoded = self.decode(record, "key") if "key" in self.decoded_parts else None
-        return decoded is not None and any(_is_decoded_key(key, decoded) for key in self._keys)
+        decoded = self._decoded(record, "key") if self.key_format is None else None
+        return decoded is not None and any(_is_decoded_key(key.text, decoded) for key in keys)
 
     def may_match_in(self, records: Bytes) -> bool:
-        """Return False only if none of a batch's uncompressed records matches. It parses none of them."""
-        has_stored_keys = self._keys and self._is_stored("key", records)
-        if has_stored_keys and not any(key.may_be_field_of(records) for key in self._keys):
-            return False
+        """Return False only if none of a batch's uncompressed records matches. It decodes none of them."""
+        if self._keys and (self.key_format is not None or self._is_stored("key", records)):
+            window_bytes = self.key_window.size if self.key_window else 0
+            if not any(key.text.may_be_key_of(records, window_bytes) for key in self._keys):
+                return False
         for name, value in self._headers:
             if value is not None and not value.may_be_field_of(records):
                 return False
             if not name.may_be_field_of(records):
                 return False
         for part, texts in self._pieces:
+            if part == "key" and self.key_window is not None:  # its times are displayed as dates
+                continue
             if self._is_stored(part, records) and not all(text.may_be_in(records) for text in texts):
                 return False
         return True
@@ -160,6 +217,13 @@ def _integer_forms(typed: bytes) -> list[bytes]:
         with suppress(OverflowError):
             forms.append(int(typed).to_bytes(size, signed=True))
     return forms
+
+
+def _is_number_key(wanted: _WantedKey, stored: bytes) -> bool:
+    """Escapes and base64 still name a number's bytes. A text that only spells those bytes does not."""
+    if wanted.number is not None:
+        return stored == wanted.number
+    return stored != wanted.typed and wanted.text.equals(stored)
 
 
 def _is_decoded_key(wanted: SearchText, decoded: bytes) -> bool:

@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from barnabas import native
+from barnabas.protocol.record_walk import may_have_key
 from barnabas.protocol.varint import encode_varint
 
 Bytes = bytes | bytearray
@@ -84,14 +86,21 @@ def _is_utf8(data: bytes) -> bool:
     return True
 
 
-def _may_have_field(records: Bytes, field: bytes) -> bool:
+def _may_have_field(records: Bytes, field: bytes, suffix_bytes: int = 0) -> bool:
     """Whether the bytes occur after their length, which rules out most places of a short key such as 7."""
     first = records.find(field)
     if first < 0:
         return False
     # A length with more bytes than it needs is legal, and ends in a zero.
-    lengths = encode_varint(len(field))[-1:], b"\0"
+    lengths = {encode_varint(len(field) + more)[-1:] for more in (0, suffix_bytes)} | {b"\0"}
     return any(records.find(length + field, max(first - 1, 0)) >= 0 for length in lengths)
+
+
+def _may_have_key(records: Bytes, key: bytes, suffix_bytes: int) -> bool:
+    """The bytes of a small number occur in nearly every batch, so this walks from key to key."""
+    if native.extension is None and not _may_have_field(records, key, suffix_bytes):  # Python walks slowly
+        return False
+    return may_have_key(records, key, suffix_bytes)
 
 
 class _Reading:
@@ -133,6 +142,11 @@ class _Reading:
         if self._is_json or b" " in self._wanted:
             return self.may_be_in(records)
         return _may_have_field(records, self._wanted)
+
+    def may_be_key_of(self, records: Bytes, suffix_bytes: int) -> bool:
+        if self._is_json or b" " in self._wanted:
+            return self.may_be_in(records)
+        return _may_have_key(records, self._wanted, suffix_bytes)
 
     def equals(self, data: bytes) -> bool:
         if self._wanted == data or (b" " in self._wanted and self._wanted == _on_one_line(data)):
@@ -194,6 +208,14 @@ class SearchText:
         if any(_Reading(start).may_be_in(records) for start in self._starts):
             return True
         return any(one.may_be_field_of(records) for one in self._readings) or self._may_have_whole(records)
+
+    def may_be_key_of(self, records: Bytes, suffix_bytes: int = 0) -> bool:
+        """Return False only if `equals` holds for no key of a batch, whole or without `suffix_bytes`."""
+        return (
+            any(_Reading(start).may_be_in(records) for start in self._starts)
+            or any(one.may_be_key_of(records, suffix_bytes) for one in self._readings)
+            or any(_may_have_key(records, whole, suffix_bytes) for whole in self._wholes)
+        )
 
     def _may_have_whole(self, records: Bytes) -> bool:
         return any(_may_have_field(records, whole) for whole in self._wholes)

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.key_formats import KEY_FORMATS
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.records import decode_records, encode_record
 
@@ -61,3 +62,19 @@ def test_a_key_whose_length_has_more_bytes_than_it_needs_is_found():
 def test_a_decoded_key_is_compared_as_json(decoded, wanted, matches):
     search = RecordFilter(key=wanted, decode=lambda *_: decoded, decoded_parts=["key"])
     assert (search.matches(consumed(b"\0\0\0\0\1")), search.may_match_in(b"")) == (matches, True)
+
+
+@pytest.mark.parametrize("name", ["text", "int", "time-window", "time-window:int", "session-window:int"])
+def test_a_batch_is_skipped_unless_it_has_the_key_in_some_window(name):
+    rng, chosen, matched = random.Random(1), KEY_FORMATS[name], 0
+    inners = (b"7", b"77", b"\0\0\0\7", b"7777", b"", b"a b")
+    for _ in range(500):
+        key = rng.choice(inners) + bytes(rng.choice((0, 8, 16)))
+        typed = rng.choice((b"7", b"7777", b"", b"a b", b"7@0", b"7@0/0", rb"\0\0\0\x07"))
+        wanted = RecordFilter(key=typed, key_format=chosen.number, key_window=chosen.window)
+        may_match = wanted.may_match_in(encode_record(0, 0, key, b"\0\0\0\7", [("7", b"7")]))
+        assert may_match or not wanted.matches(consumed(key)), (typed, key)
+        if typed == b"7" and key.rstrip(b"\0") not in (b"7", b"\0\0\0\7"):
+            assert not may_match, key
+        matched += wanted.matches(consumed(key))
+    assert matched > 10

@@ -17,6 +17,7 @@ from starlette.routing import Route
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, LoginError, error_name
+from barnabas.client.key_formats import KEY_FORMATS, appearance
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.diagnosis.statuses import GroupStatuses
 from barnabas.diagnosis.watches import Diagnoses
@@ -169,6 +170,9 @@ class _Site:
             Table=Table,
             PAGE_ROWS=PAGE_ROWS,
             NUMBER_FORMATS=NUMBER_FORMATS,
+            KEY_FORMATS=KEY_FORMATS,
+            appearance=appearance,
+            is_escaped=formats.is_escaped,
             target=console.target,
             random_id=secrets.token_urlsafe,
             RecordEncoder=schemas.RecordEncoder,
@@ -210,7 +214,9 @@ class _Site:
         except InputError as error:
             render = partial(self._render, page, visit, {"error": str(error)}, 400)
             return await to_thread.run_sync(render, limiter=self._threads)  # a form may read the registry
-        is_search = path == "/records" and any(map(visit.text, ("key", "value", "header", "before")))
+        is_search = path == "/records" and any(
+            map(visit.text, ("whole_key", "key", "value", "header", "before"))
+        )
         threads = self._search_threads if is_search else self._threads
         response = await to_thread.run_sync(self._run, page, visit, is_post, limiter=threads)
         if isinstance(response, Download):

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from barnabas.client.shown_text import escaped, needs_escapes, visible
 from barnabas.registry.editing import indented
 
 UNKNOWN = "–"
@@ -52,26 +53,20 @@ def moment(ms: int) -> str:
 def payload(data: bytes, form: str) -> str:
     """Format bytes as hex, indented JSON or text. Invalid JSON is shown as text.
 
-    Unprintable characters become escapes. Backslashes are then doubled, so that a search can read the text.
+    Invisible characters become escapes. Backslashes are then doubled, so that a search can read the text.
     """
     if form == "hex":
         return "\n".join(data[at : at + 16].hex(" ") for at in range(0, len(data), 16))
     if form == "json":
         with suppress(ValueError, RecursionError):
             json.loads(text := data.decode())
-            return "".join(map(_visible, indented(text)))
-    text = data.decode(errors="surrogateescape")
-    if text.replace("\n", "").replace("\t", "").isprintable():
-        return text
-    return "".join(map(_visible, text.replace("\\", "\\\\")))
+            return "".join(map(visible, indented(text)))
+    return escaped(data) if needs_escapes(data) else data.decode()
 
 
-def _visible(character: str) -> str:
-    if character.isprintable() or character in "\n\t":
-        return character
-    if "\udc80" <= character <= "\udcff":  # a byte that is not UTF-8
-        return f"\\x{ord(character) & 0xFF:02x}"
-    return f"\\u{ord(character):04x}" if "\x80" <= character <= "\xff" else ascii(character)[1:-1]
+def is_escaped(data: bytes, form: str) -> bool:
+    """Whether `payload` escapes the bytes. A page says so, because a text can spell the same escapes."""
+    return form != "hex" and needs_escapes(data) and payload(data, form) == escaped(data)
 
 
 FILTERS: dict[str, Callable[..., str]] = {

@@ -21,12 +21,13 @@ _WINDOW_GROWTH_MAX = 8
 
 
 def wanted_records(visit: Visit) -> RecordFilter:
-    """Return the filter for the parameters `key`, `value` and `header`."""
+    """Return the filter for the parameters `whole_key`, `key`, `value` and `header`."""
     headers = []
     if visit.text("header"):
         name, equals, value = visit.text("header").partition("=")
         headers.append((name, value.encode() if equals else None))
     return RecordFilter(
+        key=visit.text("whole_key").encode() or None,
         key_contains=visit.text("key").encode() or None,
         value_contains=visit.text("value").encode() or None,
         headers=headers,
@@ -48,7 +49,7 @@ class Scan:
     Attributes:
         undecoded_count: the keys and values that were searched as stored, because decoding them failed.
         is_cut_short: the step's time ended before it had a page of matches.
-        encodings: each searched "key" or "value" that seems to need decoding, with its likely encoding.
+        encodings: each "key" or "value" that seems to need decoding, with its likely encoding.
     """
 
     def __init__(
@@ -59,7 +60,12 @@ class Scan:
         self._decoder = decoder
         self._deadline_s = deadline_s
         self._wanted = replace(
-            wanted, decode=self._decode, decoded_parts=("key", "value"), may_decode_in=decoder.may_decode_in
+            wanted,
+            decode=self._decode,
+            decoded_parts=("key", "value"),
+            may_decode_in=decoder.may_decode_in,
+            key_format=decoder.key_format.number,
+            key_window=decoder.key_format.window,
         )
         self._position = 0
         self.read_count = self.match_count = self.undecoded_count = 0
@@ -70,8 +76,7 @@ class Scan:
     def _sample(self, records: bytes | bytearray) -> None:
         self._has_sample = True
         for part, data in zip(("key", "value"), first_key_and_value(records), strict=True):
-            if part in self._wanted.searched_parts:
-                self.encodings.update((part, name) for name in self._decoder.missed_encodings(part, data))
+            self.encodings.update((part, name) for name in self._decoder.missed_encodings(part, data))
 
     def _decode(self, record: ConsumedRecord, name: str) -> bytes | None:
         """Return the decoded "key" or "value", or None."""

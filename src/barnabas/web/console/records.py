@@ -16,6 +16,7 @@ from barnabas.base.time_text import doubt_about
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ClientError, ConnectionLostError
+from barnabas.client.key_formats import KEY_FORMATS
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
@@ -59,8 +60,9 @@ def _shortened(record: ConsumedRecord, bytes_max: int, decoder: RecordDecoder) -
     else:
         encoded_max, headers_max = _PREVIEW_DECODE_BYTES, _PREVIEW_HEADERS_MAX
         header_bytes = trace_bytes = _PREVIEW_HEADER_BYTES
+    decodes_key = decoder.key_format.window is not None or decoder.takes("key", record.key)
     return record._asdict() | {
-        "key": part(record.key, encoded_max if decoder.takes("key", record.key) else bytes_max),
+        "key": part(record.key, encoded_max if decodes_key else bytes_max),
         "value": part(record.value, encoded_max if decoder.takes("value", record.value) else bytes_max),
         "header_count": len(record.headers),
         "headers": [
@@ -216,6 +218,8 @@ def records(visit: Visit) -> Row | Response:
             "warnings": warnings,
             "stops_early": stops_early,
             "is_search": wanted.has_conditions,
+            "searched_parts": wanted.searched_parts,
+            "key_problem": _key_problem(visit),
         }
     )
 
@@ -273,9 +277,22 @@ def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> 
 
 
 def _format(visit: Visit) -> str:
-    for part in ("key", "value"):
-        visit.choice(f"{part}_format", "text", *NUMBER_FORMATS)
+    visit.choice("key_format", *KEY_FORMATS)
+    visit.choice("value_format", "text", *NUMBER_FORMATS)
     return visit.choice("format", "text", "json", "hex")
+
+
+def _key_problem(visit: Visit) -> str:
+    """Return why the parameter `whole_key` does not fit the chosen key format, or ""."""
+    chosen, typed = KEY_FORMATS[visit.text("key_format", "text")], visit.text("whole_key").encode()
+    with suppress(ValueError):
+        typed = chosen.window.split_text(typed)[0] if chosen.window else typed
+    try:
+        if typed and chosen.number and visit.text("format") != "hex":
+            chosen.number.encode(typed.decode())
+    except ValueError as error:
+        return str(error)
+    return ""
 
 
 def _resumed(spans: dict[int, range], cursor: str, is_tail: bool) -> dict[int, range]:
@@ -309,6 +326,11 @@ def record(visit: Visit) -> Row | Response:
     return {
         "record": decoder.record(_shortened(found, DETAIL_BYTES, decoder), DETAIL_BYTES),
         "format": _format(visit),
+        "encodings": [
+            (part, name)
+            for part in ("key", "value")
+            for name in decoder.missed_encodings(part, getattr(found, part))
+        ],
         "letter": (letter := parse_letter(found)),
         "status": _status(visit, found, letter) if letter.topic else "",
     }

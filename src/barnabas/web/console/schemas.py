@@ -9,7 +9,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from barnabas.client.errors import ClientError
-from barnabas.client.number_formats import NUMBER_FORMATS, likely_encodings
+from barnabas.client.key_formats import KEY_FORMATS, KeyFormat, likely_formats
+from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import Code, DataError, RegistryError
 from barnabas.registry.formats import Parsed, Style, missing_packages
@@ -140,7 +141,7 @@ class _Schemas:
 class RecordEncoder(_Schemas):
     """Encodes the "key" or "value" of the produce form as `PART_encoding` says.
 
-    That is none, schema, .MESSAGE or one of NUMBER_FORMATS.
+    That is none, schema, .MESSAGE or one of NUMBER_FORMATS, and for a key one of KEY_FORMATS.
     """
 
     @property
@@ -165,7 +166,7 @@ class RecordEncoder(_Schemas):
         if configured := self._visit.message_name(part):
             found[f".{configured}"] = configured
         found["none"] = "Nothing: store it as typed"
-        found |= {name: f"The format {name}" for name in NUMBER_FORMATS}
+        found |= {name: f"The format {name}" for name in _format_names(part)}
         if not isinstance(loaded := self._visit.protos, str):
             found |= {f".{name}": name for name in loaded.names}
         return found
@@ -178,9 +179,9 @@ class RecordEncoder(_Schemas):
                 return bytes.fromhex(text) if self._visit.text("format") == "hex" else text.encode()
             except ValueError:
                 raise InputError("In hex, the key and value must be pairs of hex digits.") from None
-        if encoding in NUMBER_FORMATS:
+        if encoding in _format_names(part):
             try:
-                return NUMBER_FORMATS[encoding].encode(text)
+                return KEY_FORMATS[encoding].encode(text.encode())
             except ValueError as error:
                 raise InputError(f"The {part} does not fit its format: {error}.") from None
         try:
@@ -194,14 +195,26 @@ class RecordEncoder(_Schemas):
             raise InputError(f"The {part} does not fit its schema: {error}") from None
 
 
+def _format_names(part: str) -> list[str]:
+    return [name for name in (KEY_FORMATS if part == "key" else NUMBER_FORMATS) if name != "text"]
+
+
 class RecordDecoder(_Schemas):
-    """Decodes the keys and values of one page."""
+    """Decodes the keys and values of one page.
+
+    Attributes:
+        key_format: if it has a window, `record` splits that off, and `takes` and `part` get the inner key.
+    """
 
     def __init__(self, visit: Visit, timeout_s: float = TIMEOUT_S) -> None:
         super().__init__(visit)
         self._is_on = visit.text("format") != "hex" and not visit.text("raw")
         self._deadline_s = time.monotonic() + timeout_s
-        self._formats = {name: NUMBER_FORMATS.get(visit.text(f"{name}_format")) for name in ("key", "value")}
+        self.key_format = KEY_FORMATS.get(visit.text("key_format") if self._is_on else "text", KeyFormat())
+        self._formats = {
+            "key": self.key_format.number,
+            "value": NUMBER_FORMATS.get(visit.text("value_format")),
+        }
         self._chosen = {name for name, one in self._formats.items() if one or visit.message_name(name)}
         self._decoder = serde.Decoder(self._find, Style(is_exact=False))
 
@@ -220,9 +233,12 @@ class RecordDecoder(_Schemas):
 
     def missed_encodings(self, name: str, data: bytes | None) -> list[str]:
         """Return the encodings that a "key" or "value" seems to have, and that this does not decode."""
-        if not data or name in self._chosen or not self._is_on or self._has_schema(data):
+        if not data or not self._is_on:
             return []
-        return likely_encodings(data)
+        likely = likely_formats(name, data, self.key_format.name if name == "key" else "text")
+        if likely and (name in self._chosen or self._has_schema(data)):
+            return [one for one in likely if "window" in one]
+        return likely
 
     @cached_property
     def _id_starts(self) -> set[bytes]:
@@ -276,7 +292,20 @@ class RecordDecoder(_Schemas):
         subject_version = next(iter(self._registry.places.get(schema_id, {}).copy()), ("", 0))
         return decoded | {"schema_id": schema_id, "place": subject_version}
 
+    def _key(self, key: Row | None) -> Row | None:
+        """Return a key as `part` does, and with the text of its `window` if it has one."""
+        if key is None or (chosen := self.key_format.window) is None:
+            return self.part(key, "key")
+        if key["size"] > len(key["data"]):
+            return key | {"problem": "it is too large"}
+        try:
+            inner, window = chosen.split(key["data"])
+        except ValueError as error:
+            return key | {"problem": str(error)}
+        decoded = self.part({"data": inner, "size": len(inner)}, "key") or {}
+        return decoded | {"window": chosen.to_text(window).decode(), "stored_size": key["size"]}
+
     def record(self, row: Row, bytes_max: int) -> Row:
         """Return a record with its key and value decoded, and then truncated."""
-        parts = {name: self.part(row[name], name) for name in ("key", "value")}
+        parts = {"key": self._key(row["key"]), "value": self.part(row["value"], "value")}
         return row | {name: one and one | {"data": one["data"][:bytes_max]} for name, one in parts.items()}

@@ -1,0 +1,54 @@
+"""What `consume` does for a person who reads binary records: it names a likely format, and escapes bytes."""
+
+from collections.abc import Callable, Mapping
+
+from barnabas.cli.output import print_notice
+from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.key_formats import appearance, likely_formats
+from barnabas.client.shown_text import escaped, is_binary
+
+Render = Callable[[ConsumedRecord], bytes]
+
+_SAMPLES_MAX = 20
+
+
+def format_hint(part: str, name: str, purpose: str) -> str:
+    """Return the advice for what `likely_formats` has found in a "key" or "value"."""
+    if name == "schema":
+        return f"the {part}s start with a schema id; add --schema-registry URL to decode them"
+    return f"the {part}s look like {appearance(name)}; add --{part}-format {name} to {purpose} them"
+
+
+def with_format_hints(render: Render, chosen: Mapping[str, str]) -> Render:
+    """Return `render`, which also prints one hint for each part that seems to need another format.
+
+    Args:
+        chosen: the name of the format of each "key" or "value" to examine.
+    """
+    unhinted, samples_left = dict(chosen), _SAMPLES_MAX
+
+    def hinting(record: ConsumedRecord) -> bytes:
+        nonlocal samples_left
+        if samples_left:
+            samples_left -= 1
+            for part, current in list(unhinted.items()):
+                if names := likely_formats(part, getattr(record, part), current):
+                    del unhinted[part]
+                    for name in names:
+                        print_notice(format_hint(part, name, "read"))
+        return render(record)
+
+    return hinting if chosen else render
+
+
+def for_terminal(render: Render) -> Render:
+    """Return `render` with binary data escaped, because a terminal hides zero bytes and garbles others."""
+
+    def shown(data: bytes | None) -> bytes | None:
+        return escaped(data).encode() if data and is_binary(data) else data
+
+    def escaping(record: ConsumedRecord) -> bytes:
+        headers = tuple((name, shown(value)) for name, value in record.headers)
+        return render(record._replace(key=shown(record.key), value=shown(record.value), headers=headers))
+
+    return escaping

@@ -1,0 +1,148 @@
+"""The formats of keys: those of `number_formats`, and the windows that Kafka Streams appends to any key.
+
+A windowed key is an inner key followed by its window. Callers split the window off, and then treat the inner
+key like any other. As text it is `ann@START`, or `ann@START/END` for a session.
+"""
+
+import re
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final, NamedTuple
+
+from barnabas.base.time_text import parse_time_ms
+from barnabas.client.number_formats import NUMBER_FORMATS, NumberFormat, likely_encodings
+from barnabas.client.shown_text import is_binary
+
+_TIME_BYTES: Final = 8
+_EPOCH: Final = datetime(1970, 1, 1)
+_LAST_DATE_MS: Final = 253_402_300_799_999
+_LIKELY_MS_MAX: Final = 1 << 42
+"""A time in the year 2109."""
+
+_TYPED_TIME: Final = re.compile(rb"[0-9]{1,19}|[0-9]{4}-[0-9]{2}-[0-9]{2}[0-9T :.+Z-]{0,30}")
+"""It excludes a duration such as 10m, which names no window."""
+
+
+class WindowFormat(NamedTuple):
+    """How a window is stored after its key.
+
+    Attributes:
+        fields: the window's times in the order of display. They are stored in reverse, as big-endian longs.
+    """
+
+    name: str
+    fields: tuple[str, ...]
+
+    @property
+    def size(self) -> int:
+        return _TIME_BYTES * len(self.fields)
+
+    def split(self, key: bytes) -> tuple[bytes, bytes]:
+        """Return a stored key's inner key and window, or raise ValueError."""
+        if len(key) < self.size:
+            raise ValueError(f"the format {self.name} takes at least {self.size} bytes, not {len(key)}")
+        window = key[-self.size :]
+        if not _are_window_times(list(self.times(window).values())):
+            raise ValueError(f"its last {self.size} bytes are not a {self.name}")
+        return key[: -self.size], window
+
+    def times(self, window: bytes) -> dict[str, int]:
+        """Return each of `fields` of a window that `split` gave."""
+        starts = reversed(range(0, self.size, _TIME_BYTES))
+        return {
+            name: int.from_bytes(window[start : start + _TIME_BYTES])
+            for name, start in zip(self.fields, starts, strict=True)
+        }
+
+    def from_times(self, times: object) -> bytes:
+        """Return the window for what `times` gave, or raise ValueError."""
+        found = [times.get(name) for name in self.fields] if isinstance(times, dict) else []
+        numbers = [time_ms for time_ms in found if type(time_ms) is int]
+        if len(numbers) != len(self.fields) or not _are_window_times(numbers):
+            raise ValueError(f"a {self.name} needs {' <= '.join(self.fields)}, in milliseconds since 1970")
+        return b"".join(time_ms.to_bytes(_TIME_BYTES) for time_ms in reversed(numbers))
+
+    def to_text(self, window: bytes) -> bytes:
+        """Return what is displayed after the inner key."""
+        moments = (_EPOCH + timedelta(milliseconds=time_ms) for time_ms in self.times(window).values())
+        return ("@" + "/".join(f"{one.isoformat(timespec='milliseconds')}Z" for one in moments)).encode()
+
+    def split_text(self, text: bytes) -> tuple[bytes, bytes]:
+        """Return the inner key's text and the window of a displayed key, or raise ValueError."""
+        inner, mark, rest = text.rpartition(b"@")
+        typed = rest.strip().split(b"/")
+        if mark and len(typed) == len(self.fields) and all(map(_TYPED_TIME.fullmatch, typed)):
+            with suppress(ValueError):
+                times = [parse_time_ms(one.decode(), now_ms=0) for one in typed]
+                return inner, self.from_times(dict(zip(self.fields, times, strict=True)))
+        form = "/".join(name.removesuffix("_ms").upper() for name in self.fields)
+        raise ValueError(f"a key with a {self.name} is written KEY@{form}, with times like 2026-01-31T14:30Z")
+
+
+def _are_window_times(times: list[int]) -> bool:
+    return 0 <= times[0] <= times[-1] <= _LAST_DATE_MS
+
+
+_TIME_WINDOW: Final = WindowFormat("time-window", ("start_ms",))
+_SESSION_WINDOW: Final = WindowFormat("session-window", ("start_ms", "end_ms"))
+
+
+class KeyFormat(NamedTuple):
+    """A window, a number, a window around a number, or neither for text."""
+
+    window: WindowFormat | None = None
+    number: NumberFormat | None = None
+
+    @property
+    def name(self) -> str:
+        return ":".join(part.name for part in (self.window, self.number) if part) or "text"
+
+    def check(self, key: bytes) -> None:
+        """Raise ValueError if a stored key does not have this format's window or size."""
+        inner = self.window.split(key)[0] if self.window else key
+        if self.number and len(inner) != self.number.size:
+            size = self.number.size + len(key) - len(inner)
+            raise ValueError(f"the format {self.name} takes {size} bytes, but a key has {len(key)}")
+
+    def encode(self, text: bytes) -> bytes:
+        """Return the stored key for a displayed one, or raise ValueError."""
+        inner, window = self.window.split_text(text) if self.window else (text, b"")
+        return (self.number.encode(inner.decode(errors="replace")) if self.number else inner) + window
+
+
+KEY_FORMATS: Final = {
+    one.name: one
+    for one in (
+        KeyFormat(window, number)
+        for window in (None, _TIME_WINDOW, _SESSION_WINDOW)
+        for number in (None, *NUMBER_FORMATS.values())
+    )
+}
+
+
+def likely_formats(part: str, data: bytes | None, chosen: str = "text") -> list[str]:
+    """Guess how to decode a "key" or "value" better than the format `chosen`: "schema", or formats' names."""
+    if part == "key" and data and (likely := _likely_windowed(data)):
+        current = KEY_FORMATS[chosen]
+        with suppress(ValueError):
+            current.check(data)
+            # A long inside a time window has the size of a session window, and the reverse.
+            if current.number or (current.window == likely.window and not likely.number):
+                return []
+        return [likely.name]
+    return likely_encodings(data) if chosen == "text" else []
+
+
+def _likely_windowed(key: bytes) -> KeyFormat | None:
+    for window in (_SESSION_WINDOW, _TIME_WINDOW):
+        with suppress(ValueError):
+            inner, stored = window.split(key)
+            if inner and max(window.times(stored).values()) < _LIKELY_MS_MAX:
+                sizes = {2: "short", 4: "int", 8: "long"} if is_binary(inner) else {}
+                return KeyFormat(window, NUMBER_FORMATS.get(sizes.get(len(inner), "")))
+    return None
+
+
+def appearance(format_name: str) -> str:
+    """Return what data of a format looks like, for a hint."""
+    return "windowed keys of Kafka Streams" if KEY_FORMATS[format_name].window else "numbers"
