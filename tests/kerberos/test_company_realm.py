@@ -147,6 +147,37 @@ def test_an_indented_krb5_conf_serves(node, realm, tmp_path):
     assert is_super_user(node, realm, "admin")
 
 
+ONLY_OURS = pytest.mark.parametrize("node", [BARNABAS], indirect=True)
+
+
+@ONLY_OURS
+def test_a_warning_names_indentation_in_an_included_file(node, realm, tmp_path):
+    (tmp_path / "included").write_text(textwrap.indent(realm.krb5_conf.read_text(), "    "))
+    (tmp_path / "krb5.conf").write_text(f"include {tmp_path}/included\n")
+    start(node, f"-Djava.security.krb5.conf={tmp_path}/krb5.conf")
+    assert b"remove that file's indentation" in node.current_log()
+
+
+@ONLY_OURS
+def test_a_broken_krb5_conf_is_not_blamed_on_the_keytab(node, realm, tmp_path):
+    (tmp_path / "krb5.conf").write_text(f"{realm.krb5_conf.read_text()}includedir {tmp_path}/absent\n")
+    with pytest.raises(AssertionError, match=r"cannot resolve the principal \S+ with krb5\.conf"):
+        start(node, f"-Djava.security.krb5.conf={tmp_path}/krb5.conf")
+
+
+@ONLY_OURS
+def test_java_properties_that_change_nothing_let_it_serve(node, realm, tmp_path):
+    start(
+        node,
+        "-Djava.security.krb5.realm= -Djava.security.krb5.kdc=",
+        f"-Dsun.security.krb5.principal={realm.login(kerberos.BROKER).principal}",
+        f"-Djava.security.properties={tmp_path}/absent",
+    )
+    assert is_super_user(node, realm, "admin")
+    assert node.current_log().count(b"absent does not exist") == 1
+    assert b"is ignored: it configures Java" not in node.current_log()
+
+
 def test_a_full_temporary_folder_stops_no_login_and_a_replay_is_still_refused(node, realm, tmp_path):
     if os.geteuid() or not shutil.which("unshare") or subprocess.call(["unshare", "--mount", "true"]):
         pytest.skip("it needs a mount namespace")

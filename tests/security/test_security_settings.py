@@ -147,7 +147,12 @@ def start_with(folder, lines, option, entry):
         (TLS, "jdk.tls.server.maxInboundCertificateChainLength=1", ""),
         (TLS, "java.security.properties={file}", "jdk.certpath.disabledAlgorithms=RSA keySize < 4096"),
         (TLS, "java.security.properties=={file}", "include more.security"),
-        (TLS, "java.security.properties={file}.absent", ""),
+        (TLS, "java.security.properties=${{java.home}}/java.security", ""),
+        (TLS, "java.security.properties=https://127.0.0.1:1/java.security", ""),
+        (TLS, "x={file} -Djava.security.properties=${{x}}", "jdk.certpath.disabledAlgorithms=MD5"),
+        (SCRAM, "java.security.properties={file}", "jdk.sasl.disabledMechanisms=PLAIN, SCRAM-SHA-256"),
+        (KERBEROS, "java.security.properties={file}", "jdk.security.krb5.name.case.sensitive=true"),
+        (KERBEROS, "java.security.krb5.realm=A -Djava.security.krb5.kdc=", ""),
         (CLUSTERED, "javax.net.ssl.trustStore=x", ""),
         (CLUSTERED, "com.sun.net.ssl.checkRevocation=true", ""),
         (OAUTH, "javax.net.ssl.trustStore=x", ""),
@@ -172,6 +177,9 @@ def test_a_java_property_that_decides_who_is_let_in_stops_startup(tmp_path, line
     ("lines", "option", "entry"),
     [
         (SCRAM, "java.security.manager=allow", ""),
+        (SCRAM, "java.security.properties={file}.absent", ""),
+        (SCRAM, "x={file} -Djava.security.properties=${{x}}", ""),
+        (SCRAM, "java.security.properties={file}", "jdk.sasl.disabledMechanisms=PLAIN, SCRAM-SHA-512"),
         (SCRAM, "java.security.properties={file}", "jdk.tls.disabledAlgorithms=SSLv3"),
         (
             SCRAM,
@@ -185,6 +193,13 @@ def test_a_java_property_that_decides_who_is_let_in_stops_startup(tmp_path, line
 )
 def test_a_java_property_that_changes_nothing_here_lets_it_start(tmp_path, lines, option, entry):
     assert start_with(tmp_path, lines, option, entry)
+
+
+@pytest.mark.parametrize("option", ['password="secret"', 'type="PEM"', 'location=""'])
+def test_a_login_module_without_trusted_certificates_does_not_replace_javas_trust_store(tmp_path, option):
+    lines = [*OAUTH, f"sasl.jaas.config={MODULES['OAUTHBEARER']} required ssl.truststore.{option};"]
+    with pytest.raises(StartError, match="trustStore is not read"):
+        start_with(tmp_path, lines, "javax.net.ssl.trustStore=x", "")
 
 
 def test_an_option_that_restricts_unsigned_tokens_stops_startup_if_kafka_would_apply_it(tmp_path):

@@ -50,7 +50,7 @@ _SECURITY_OPTION: Final = (
     r"|org\.apache\.kafka)\.[\w.]+"
 )
 _APPLIED_OPTION: Final = (
-    r"java\.security\.krb5\.(realm|kdc)"
+    r"java\.security\.krb5\.(realm|kdc)|sun\.security\.krb5\.principal"
     r"|org\.apache\.kafka\.((dis)?allowed\.login\.modules|sasl\.oauthbearer\.allowed\.urls)"
 )
 _UNSET_IF_EMPTY: Final = ("listeners", "advertised.listeners", "log.dirs")
@@ -228,7 +228,11 @@ class Environment:
         """Log the name, never the value, of each unused KAFKA_* variable and Java security option."""
         for name, (_, source) in self.system_properties.items():
             is_applied = name in _FILE_PROPERTIES or re.fullmatch(_APPLIED_OPTION, name)
-            if not is_applied and re.fullmatch(_SECURITY_OPTION, name):
+            if name == "java.security.properties":
+                _log.warning(
+                    "-D%s in %s is only checked for entries that decide who is let in", name, source.text
+                )
+            elif not is_applied and re.fullmatch(_SECURITY_OPTION, name):
                 _log.warning("-D%s in %s is ignored: it configures Java", name, source.text)
         if self.is_image:
             self._warn_of_other_images()

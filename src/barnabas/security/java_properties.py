@@ -3,13 +3,19 @@
 Each check runs only where the broker does what the property concerns. `krb5_conf` applies the realm's.
 """
 
+import logging
+import os
 import re
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from typing import Final
 
+from barnabas.config.java_options import expand_properties
 from barnabas.config.sources import SettingsError, from_file, read_text_file
 from barnabas.security.errors import SecurityConfigError
 from barnabas.system.file_calls import path_of_url
+
+_log = logging.getLogger("barnabas.server.settings")
 
 Properties = Mapping[str, str]
 
@@ -32,10 +38,9 @@ _OF_CERTIFICATES: Final = {
 }
 """Property -> the values that restrict, and why they are refused."""
 
-_OF_KERBEROS: Final = {
-    "sun.security.krb5.principal": (_ANY, "name the principal in the login module instead"),
-    "jdk.security.krb5.name.case.sensitive": (_TRUE, "a keytab's name in another letter case is always used"),
-}
+_PRINCIPAL: Final = "sun.security.krb5.principal"
+_CASE_SENSITIVE: Final = "jdk.security.krb5.name.case.sensitive"
+_DISABLED_MECHANISMS: Final = "jdk.sasl.disabledMechanisms"
 _CERTIFICATE_RULES: Final = (
     r"jdk\.(certpath|tls)\.disabledAlgorithms|jdk\.security\.caDistrustPolicies"
     r"|ssl\.TrustManagerFactory\.algorithm"
@@ -49,20 +54,40 @@ def _refuse(properties: Properties, restricting: Mapping[str, tuple[str, str]]) 
             raise SecurityConfigError(f"-D{name}: {why}")
 
 
-def _check_security_file(properties: Properties, restricting: str) -> None:
-    """Refuse the entries of a `java.security` file that match `restricting`. Most set only a DNS cache."""
+@lru_cache(maxsize=1)  # each listener and mechanism reads the file, and one warning is enough
+def _warn_of_missing_file(path: str) -> None:
+    _log.warning("-D%s: %s does not exist, so it is ignored, as in Java", _SECURITY_FILE, path)
+
+
+def _security_file(properties: Properties, restricting: str) -> Properties:
+    """Return the entries of a `java.security` file, and refuse those that match `restricting`."""
     location = properties.get(_SECURITY_FILE, "").lstrip("=")
     if not location:
-        return
+        return {}
     try:
-        entries = from_file(
-            path_of_url(location) if location.startswith("file:") else location, read_text_file
-        )
+        path = expand_properties(location, properties)
+        path = path_of_url(path) if path.startswith("file:") else path
+        if _is_missing(path):
+            _warn_of_missing_file(path)
+            return {}
+        entries = {name: text.strip() for name, (text, _) in from_file(path, read_text_file).items()}
+    except KeyError as error:  # Java may know it, as it does java.home
+        raise SecurityConfigError(f"-D{_SECURITY_FILE}: no -D option in KAFKA_OPTS sets {error}") from None
     except SettingsError as error:
         raise SecurityConfigError(f"-D{_SECURITY_FILE}: {error}") from None
-    for name, (text, _) in entries.items():
-        if text.strip() and re.fullmatch(f"{restricting}|include", name):
-            raise SecurityConfigError(f"-D{_SECURITY_FILE}: {name} in {location} is not supported")
+    for name, text in entries.items():
+        if text and re.fullmatch(f"{restricting}|include", name):
+            raise SecurityConfigError(f"-D{_SECURITY_FILE}: {name} in {path} is not supported")
+    return entries
+
+
+def _is_missing(path: str) -> bool:
+    """Return whether Java would find no file either. It can load URLs, and may have had more permissions."""
+    try:
+        os.stat(path)
+    except (OSError, ValueError) as error:
+        return isinstance(error, FileNotFoundError) and not re.match(r"[A-Za-z]{2,}:", path)
+    return False
 
 
 def _listed(properties: Properties, name: str) -> list[str]:
@@ -76,16 +101,34 @@ def check_certificates(properties: Properties, missing_truststore: str | None) -
         missing_truststore: the setting that would name the trust store, if it is not set.
     """
     _refuse(properties, _OF_CERTIFICATES)
-    _check_security_file(properties, _CERTIFICATE_RULES)
+    _security_file(properties, _CERTIFICATE_RULES)
     if missing_truststore and "javax.net.ssl.trustStore" in properties:
         raise SecurityConfigError(f"-Djavax.net.ssl.trustStore is not read; set {missing_truststore}")
 
 
-def check_login(properties: Properties, modules: Iterable[str], mechanism: str) -> None:
-    """Raise SecurityConfigError if Java would refuse these login modules, or use other ones."""
-    _check_security_file(properties, _LOGIN_RULES)
+def _check_kerberos(properties: Properties, entries: Properties, principal: str | None) -> None:
+    if properties.get(_PRINCIPAL, "") not in ("", principal):
+        raise SecurityConfigError(f"-D{_PRINCIPAL} differs from the login module's principal; name it there")
+    if re.fullmatch(_TRUE, properties.get(_CASE_SENSITIVE, entries.get(_CASE_SENSITIVE, ""))):
+        where = "-D" if _CASE_SENSITIVE in properties else f"-D{_SECURITY_FILE}: "
+        raise SecurityConfigError(
+            f"{where}{_CASE_SENSITIVE}: a keytab's name in another letter case is always used"
+        )
+
+
+def check_login(
+    properties: Properties, modules: Iterable[str], mechanism: str, principal: str | None
+) -> None:
+    """Raise SecurityConfigError if Java would refuse the mechanism or its login modules, or use other ones.
+
+    Args:
+        principal: the login module's option of that name.
+    """
+    entries = _security_file(properties, _LOGIN_RULES)
+    if mechanism in _listed(entries, _DISABLED_MECHANISMS):
+        raise SecurityConfigError(f"-D{_SECURITY_FILE}: {_DISABLED_MECHANISMS} lists {mechanism}")
     if mechanism == "GSSAPI":
-        _refuse(properties, _OF_KERBEROS)
+        _check_kerberos(properties, entries, principal)
     allowed, disallowed = (f"org.apache.kafka.{kind}.login.modules" for kind in ("allowed", "disallowed"))
     for module in modules:
         if allowed in properties:

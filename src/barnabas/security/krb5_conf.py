@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cache
+from itertools import count, takewhile
 from typing import IO, Final
 
 from barnabas.security.errors import SecurityConfigError
@@ -27,8 +28,26 @@ def _in_memory(content: bytes) -> IO[bytes]:
     return unnamed_file(content)
 
 
+@cache
+def _default_paths() -> tuple[str, ...]:
+    """Return the files that the library reads while KRB5_CONFIG is not set. Each build has its own list."""
+    import ctypes  # noqa: PLC0415 - python-gssapi does not wrap this call
+
+    with suppress(ImportError, OSError, AttributeError):  # a missing extra is reported later
+        from gssapi.raw import creds  # noqa: PLC0415 - needs an extra
+
+        library = ctypes.CDLL(creds.__file__)  # a lookup also searches the libraries that it links to
+        found = ctypes.POINTER(ctypes.c_char_p)()
+        if library.krb5_get_default_config_files(ctypes.byref(found)) == 0:
+            paths = tuple(os.fsdecode(path) for path in takewhile(bool, (found[at] for at in count())))
+            library.krb5_free_config_files(found)
+            return paths
+    return (_DEFAULT_PATH,)
+
+
 def _paths() -> list[str]:
-    return os.environ.get("KRB5_CONFIG", _DEFAULT_PATH).split(os.pathsep)
+    given = os.environ.get("KRB5_CONFIG")
+    return list(_default_paths()) if given is None else given.split(os.pathsep)
 
 
 def _read(path: str) -> bytes:
@@ -39,7 +58,7 @@ def _read(path: str) -> bytes:
 
 def _of_properties(properties: Mapping[str, str]) -> bytes:
     realm, kdcs = properties.get(REALM_PROPERTY), properties.get(KDC_PROPERTY)
-    if realm is None and kdcs is None:
+    if not realm and not kdcs:
         return b""
     if not realm or not kdcs:
         raise SecurityConfigError(f"set both -D{REALM_PROPERTY} and -D{KDC_PROPERTY}, or neither")

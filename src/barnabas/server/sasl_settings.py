@@ -108,9 +108,10 @@ class MechanismSettings:
             for kind in (("jwks", "token") if self.settings.is_clustered else ("jwks",))
         )
         properties = self.settings.system_properties
-        java_properties.check_login(properties, [module.name for module in modules], self.mechanism)
+        classes = [module.name for module in modules]
+        java_properties.check_login(properties, classes, self.mechanism, options.get("principal"))
         if uses_https:
-            has_truststore = any(name.startswith("ssl.truststore.") for name in options)
+            has_truststore = any(options.get(f"ssl.truststore.{key}") for key in ("location", "certificates"))
             where = "the login module's ssl.truststore.location"
             java_properties.check_certificates(properties, None if has_truststore else where)
         names = [name for name in options if not (name.startswith("unsecured") and self.is_unsigned)]
@@ -234,7 +235,8 @@ class SaslListeners:
         if not realm and "DEFAULT" in texts:
             _log.warning(
                 "listener %s: krb5.conf has no default_realm, so the rule DEFAULT of "
-                "sasl.kerberos.principal.to.local.rules admits nobody",
+                "sasl.kerberos.principal.to.local.rules admits nobody. If a file that krb5.conf includes "
+                "sets it, remove that file's indentation: MIT's library skips an indented first section",
                 own.listener,
             )
         rules = KerberosRules(texts, realm)

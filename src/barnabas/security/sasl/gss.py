@@ -70,7 +70,8 @@ def first_principal(keytab: str) -> str:
 
 def principal_keys(principal: str, keytab: str) -> PrincipalKeys:
     """Return the principal's keys in a keytab, or raise SecurityConfigError. This asks no KDC."""
-    with failing_as(SecurityConfigError, f"cannot use the key of {principal} in {keytab}"):
+    with failing_as(SecurityConfigError, f"cannot resolve the principal {principal} with krb5.conf"):
         full = text_of(principal_name(principal)).encode(errors="surrogateescape")
+    with failing_as(SecurityConfigError, f"cannot use the key of {principal} in {keytab}"):
         *components, realm = (re.sub(rb"\\(.)", rb"\1", part) for part in re.split(rb"(?<!\\)[/@]", full))
         return PrincipalKeys(keytab.removeprefix("FILE:"), [realm, *components])
