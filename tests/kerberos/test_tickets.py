@@ -1,22 +1,27 @@
 """One owner gets a broker's tickets: with an outdated key, a silent KDC, and the names of real networks."""
 
+import errno
 import json
 import os
 import shutil
 import socket
+import socketserver
 import subprocess
 import sys
+import threading
 import time
 import urllib.error
 import urllib.request
-from contextlib import ExitStack, suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError
-from harness import kerberos
+from barnabas.testing.realm import Realm
+from harness import kerberos, toolchain
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, topic_request
 from harness.ports import reserved_port
@@ -85,6 +90,169 @@ def test_a_rejected_key_is_tried_again_after_the_pause(own_realm, tmp_path, monk
     shutil.copy(tmp_path / "old", keytab)
     alice = kerberos.credentials(own_realm, "alice")
     wait_until(lambda: token(alice) or requests_of(own_realm, "PREAUTH_FAILED") == 2, "a second attempt")
+
+
+def test_the_pause_doubles_and_the_reason_stays_between_the_attempts(own_realm, tmp_path, monkeypatch):
+    from barnabas.security.sasl import tickets
+
+    monkeypatch.setattr(tickets, "_WRONG_KEY_PAUSE_S", 2)
+    keytab = outdate(own_realm, "alice", tmp_path / "old")
+    shutil.copy(tmp_path / "old", keytab)
+    alice, began_s = kerberos.credentials(own_realm, "alice"), time.monotonic()
+    assert token(alice) is None
+
+    def is_tried_three_times():
+        assert "the KDC rejects the key" in alice.problem()
+        return requests_of(own_realm, "PREAUTH_FAILED") == 3
+
+    wait_until(is_tried_three_times, "a third attempt")
+    assert time.monotonic() - began_s >= 2 + 4
+
+
+@pytest.mark.parametrize(
+    ("fault", "repair", "reason"),
+    [
+        ("modprinc -allow_tix alice", "modprinc +allow_tix alice", "revoked"),
+        ("modprinc -expire 2001-01-01 alice", "modprinc -expire never alice", "expired"),
+        ("modprinc -pwexpire 2001-01-01 alice", "modprinc -pwexpire never alice", "expired"),
+        ("renprinc -force alice bob", "renprinc -force bob alice", "not found"),
+    ],
+)
+def test_a_refused_account_is_reported_until_it_is_repaired(own_realm, caplog, fault, repair, reason):
+    alice = kerberos.credentials(own_realm, "alice")
+    own_realm.administer(*fault.split())
+    assert token(alice) is None
+    assert reason in alice.problem()
+    assert caplog.messages == [alice.problem()]
+    own_realm.administer(*repair.split())
+    wait_until(lambda: not alice.problem(), "the problem's end")
+    assert token(alice)
+
+
+@pytest.mark.parametrize("fault", ["the keytab is gone", "the key has expired", "the KDC lacks the new key"])
+def test_a_ticket_granting_ticket_is_used_after_its_renewal_has_failed(own_realm, caplog, monkeypatch, fault):
+    from barnabas.security.sasl import tickets
+
+    monkeypatch.setattr(tickets, "_RENEWAL_SHARE", 0)  # after a second
+    hosts = [f"host{number}" for number in range(8)]
+    for host in hosts:
+        own_realm.login(f"kafka/{host}")
+    keytab, alice = Path(own_realm.login("alice").keytab), kerberos.credentials(own_realm, "alice")
+    assert token(alice)
+    if fault == "the keytab is gone":
+        keytab.unlink()
+    elif fault == "the key has expired":
+        own_realm.administer("modprinc", "-pwexpire", "2001-01-01", "alice")
+    else:
+        keytab.write_bytes(Path(own_realm.login("carol").keytab).read_bytes().replace(b"carol", b"alice"))
+    wait_until(lambda: caplog.messages, "a failed renewal")
+    before = requests_of(own_realm, "AS_REQ")
+    assert all(token(alice, host) for host in hosts)
+    assert requests_of(own_realm, "AS_REQ") - before < len(hosts) / 2
+    assert len(caplog.messages) == 1
+
+
+def log_in(credentials, key, *, is_refused=False):
+    """Return whether a service with `key` accepts a login."""
+    from gssapi import raw
+
+    exchange = credentials.exchange("localhost")
+    first = exchange.send(next(exchange)())
+    with suppress(raw.GSSError):
+        if not is_refused:
+            accepted = raw.accept_sec_context(first, key)
+            exchange.send(accepted.token)
+            return bool(exchange.send(raw.wrap(accepted.context, b"\1\1\0\0", confidential=False).message))
+    with pytest.raises(AuthenticationError):
+        exchange.throw(AuthenticationError("refused"))
+    return False
+
+
+@pytest.mark.parametrize("host", ["localhost.corp.test", "localhost"])
+def test_an_unrelated_refusal_does_not_lose_the_name_that_works(own_realm, host):
+    from barnabas.security.sasl.kerberos import service_key
+
+    conf = own_realm.krb5_conf
+    conf.write_text(conf.read_text().replace('shortname = ""', "shortname = corp.test"))
+    own_realm.login("kafka/localhost.corp.test")
+    service = own_realm.login(f"kafka/{host}")
+    key, alice = service_key(service.principal, service.keytab), kerberos.credentials(own_realm, "alice")
+    wait_until(lambda: log_in(alice, key), "the right name")
+    before = requests_of(own_realm, "TGS_REQ")
+    assert not log_in(alice, key, is_refused=True)
+    wait_until(lambda: requests_of(own_realm, "TGS_REQ") >= before + 2, "new tickets")
+    time.sleep(0.2)
+    own_realm.kdc.set_paused(True)
+    try:
+        assert log_in(alice, key)
+        for _ in range(2):  # now it tries the other name, and then comes back
+            assert not log_in(alice, key, is_refused=True)
+        assert [log_in(alice, key) for _ in range(3)] == [False, True, True]
+    finally:
+        own_realm.kdc.set_paused(False)
+
+
+@contextmanager
+def slowed(realm, delay_s):
+    """Put a proxy before the KDC that delays each request."""
+
+    class Delay(socketserver.StreamRequestHandler):
+        def handle(self):
+            size = self.rfile.read(4)
+            request = size + self.rfile.read(int.from_bytes(size))
+            time.sleep(delay_s)
+            with socket.create_connection(("127.0.0.1", realm.port)) as kdc, kdc.makefile("rb") as replies:
+                kdc.sendall(request)
+                size = replies.read(4)
+                self.wfile.write(size + replies.read(int.from_bytes(size)))
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Delay) as proxy:
+        conf = realm.krb5_conf.read_text()
+        realm.krb5_conf.write_text(conf.replace(f":{realm.port}", f":{proxy.server_address[1]}"))
+        threading.Thread(target=proxy.serve_forever).start()
+        try:
+            yield
+        finally:
+            proxy.shutdown()
+
+
+def test_first_logins_wait_for_each_other_while_a_slow_kdc_answers(own_realm):
+    hosts = [f"host{number}" for number in range(6)]
+    for host in hosts:
+        own_realm.login(f"kafka/{host}")
+    with slowed(own_realm, 0.3), ThreadPoolExecutor(len(hosts)) as threads:
+        alice = kerberos.credentials(own_realm, "alice")
+        assert all(threads.map(lambda host: token(alice, host), hosts))
+
+
+@pytest.mark.parametrize("offset", ["+10m", "-10m"])
+def test_a_kdc_with_another_time_gives_tickets(prefix, tmp_path, monkeypatch, offset):
+    try:
+        faketime = toolchain.conda_program("libfaketime", "faketime").parent.parent
+    except toolchain.ToolchainMissingError as error:
+        toolchain.unavailable(str(error))
+    variables = {"LD_PRELOAD": str(next(faketime.glob("lib/**/libfaketime.so.1"))), "FAKETIME": offset}
+    usual = Realm._environment.fget
+    monkeypatch.setattr(Realm, "_environment", property(lambda realm: usual(realm) | variables))
+    with kerberos.running_realm(tmp_path / "realm") as realm:
+        monkeypatch.setenv("KRB5_CONFIG", str(realm.krb5_conf))
+        realm.login(kerberos.BROKER)
+        alice = kerberos.credentials(realm, "alice")
+        realm.administer("modprinc", "+requires_preauth", "alice")
+        assert token(alice)
+
+
+def test_the_librarys_own_default_files_stay_in_its_list(prefix, monkeypatch):
+    import gssapi
+
+    from barnabas.security.krb5_conf import apply_java_view
+
+    if not Path(gssapi.__file__).resolve().is_relative_to(prefix.resolve()):
+        pytest.skip("it needs conda-forge's build, which has a second default file")
+    monkeypatch.setenv("KRB5_CONFIG", "")  # so that it is restored
+    monkeypatch.delenv("KRB5_CONFIG")
+    apply_java_view({}, limits_requests=True)
+    assert os.environ["KRB5_CONFIG"].split(":")[1] == f"{prefix}/etc/krb5.conf"
 
 
 def test_logins_go_on_without_the_kdc_until_the_ticket_expires_and_resume_with_it(own_realm):
@@ -281,6 +449,48 @@ def test_a_broker_with_an_outdated_keytab_does_not_lock_the_account(own_realm, t
             broker.wait_ready()
             eventually(lambda: health(port)["ready"], "readiness")
             assert health(port)["problems"] == []
+
+
+@pytest.mark.slow
+@pytest.mark.java
+def test_a_starting_broker_waits_for_a_new_keytab_past_its_timeout_and_can_be_stopped(own_realm, tmp_path):
+    old = tmp_path / "old.keytab"
+    new = outdate(own_realm, kerberos.BROKER, old)
+    cluster, controller, broker = cluster_of(BARNABAS, own_realm, tmp_path)
+    broker.properties = {key: text.replace(new, str(old)) for key, text in broker.properties.items()}
+    broker.properties["initial.broker.registration.timeout.ms"] = "5000"
+    with ExitStack() as stack:
+        port = stack.enter_context(reserved_port())
+        broker.properties["metrics.listener"] = f"127.0.0.1:{port}"
+        for node in (controller, broker):
+            stack.callback(node.kill)
+        stack.push(cluster)
+        controller.start()
+        for ends_with_signal in (True, False):
+            broker.launch()
+            eventually(lambda: b"still waiting to join" in broker.current_log(), "the timeout")
+            time.sleep(2)
+            assert gives_the_reason(port)
+            if ends_with_signal:
+                broker.stop()
+        assert requests_of(own_realm, "PREAUTH_FAILED") == 2
+        shutil.copy(new, old)
+        broker.wait_ready()
+
+
+def test_the_health_port_of_a_starting_broker_does_not_spin_without_descriptors(monkeypatch):
+    from barnabas.web.startup_health import serving_problems
+
+    attempts = []
+
+    def accept(_listener):
+        attempts.append(time.monotonic())
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(socket.socket, "accept", accept)
+    with serving_problems(("127.0.0.1", 0), lambda: ["a problem"]):
+        wait_until(lambda: len(attempts) >= 3, "three attempts")
+    assert attempts[2] - attempts[0] > 0.3
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.timeline import CHECK_INTERVAL_MS, LEAD_MS_MIN, Timeline
@@ -51,6 +51,8 @@ if TYPE_CHECKING:
     from barnabas.net.tls_context import ListenerTls
 
 _log = logging.getLogger(__name__)
+
+_LOGIN_CHECK_MS: Final = 1000
 
 
 class ClusterMember:
@@ -310,7 +312,11 @@ class ClusterMember:
             self.replication.fetchers.close()
 
     def _run_until(self, is_done: Callable[[], bool]) -> None:
-        """Run the event loop for a step of startup. Its timeout does not run while metadata is loading."""
+        """Run the event loop for a step of startup.
+
+        Its timeout does not run while metadata is loading, or while a login needs an operator. A supervisor
+        would restart the broker, and each start would try a rejected key until the account is locked.
+        """
         timeout_ms = self._settings.integer("initial.broker.registration.timeout.ms")
         timer: Timer
 
@@ -319,8 +325,18 @@ class ClusterMember:
             left_ms = timeout_ms - self.controller.observer.since_progress_ms()
             if left_ms > 0:
                 timer = self._reactor.call_later(int(left_ms), check_progress)
+            elif problems := self.login_problems():
+                _log.warning("still waiting to join the cluster, because %s", "; ".join(problems))
+                await_operator()
             else:
                 self._timed_out()
+
+        def await_operator() -> None:
+            nonlocal timer
+            if self.login_problems():
+                timer = self._reactor.call_later(_LOGIN_CHECK_MS, await_operator)
+            else:
+                timer = self._reactor.call_later(timeout_ms, check_progress)
 
         timer = self._reactor.call_later(timeout_ms, check_progress)
         while self.failure is None and not self._reactor.is_stopping and not is_done():

@@ -42,8 +42,15 @@ def serving_problems(address: tuple[str, int], problems: Callable[[], list[str]]
             with suppress(OSError), socket.create_server((host, port), family=family) as listener:
                 listener.settimeout(_POLL_S)
                 while not ended.is_set() and (found := problems()):
+                    try:
+                        peer = listener.accept()[0]
+                    except TimeoutError:
+                        continue
+                    except OSError:  # without a free descriptor it fails at once, again and again
+                        ended.wait(_POLL_S)
+                        continue
                     with suppress(OSError):
-                        _respond(listener.accept()[0], found)
+                        _respond(peer, found)
 
     thread = start_thread(serve, "barnabas-startup-health")
     try:

@@ -153,7 +153,7 @@ class KerberosClient:
             self._owner = tickets.owner_of(principal or gss.first_principal(keytab), keytab)
 
     def problem(self) -> str:
-        """Return why no new tickets can be had until someone replaces the keytab, or ""."""
+        """Return why the KDC refuses the user's key or account, or ""."""
         return self._owner.problem
 
     def _first_token(self, host: str) -> tuple[tickets.Ticket, Any]:
@@ -177,4 +177,5 @@ class KerberosClient:
             if len(offer) != len(_OFFER) or not offer[0] & _NO_LAYER:
                 raise AuthenticationError(f"{host} requires a Kerberos security layer")
             choice = raw.wrap(done.context, _CHOICE, confidential=False).message
+        self._owner.note_login(self._service, host, ticket)
         yield bytes(choice)
