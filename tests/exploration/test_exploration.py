@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.planning.request_plan import plan
+from barnabas.exploration.planning.plan import Scope, choose
 from barnabas.exploration.reporting.findings import Outcome, excerpt
 from barnabas.exploration.running.search import search
 from barnabas.testing import KafkaBroker, KafkaCluster
@@ -78,6 +78,10 @@ def explore(directory, *arguments):
         for name, lines in tests
     }
     return done, {name: faults for name, faults in broken.items() if faults}
+
+
+def plan(seen):
+    return choose(seen, [], Scope()).faults
 
 
 def test_the_fault_plan_targets_the_first_request_of_each_api_before_later_ones():

@@ -84,13 +84,14 @@ def test_a_held_request_is_not_acknowledged_when_its_broker_stops(broker):
         assert (held.receive_or_none(), broker.records("a")) == (None, [])
 
 
-def test_a_refusal_reaches_the_delivery_report(broker):
-    broker.faults.refuse_output(topic="a", times=1)
+@pytest.mark.parametrize("error", [None, "UNKNOWN_SERVER_ERROR"])
+def test_a_refusal_reaches_the_delivery_report(broker, error):
+    broker.faults.refuse_output(error, topic="a", times=1)
     producer, errors = Producer(broker.confluent_config), []
     for topic in "baa":
         producer.produce(topic, "x", on_delivery=lambda error, _: errors.append(error and error.code()))
         producer.flush()
-    assert errors == [None, E.INVALID_RECORD, None]
+    assert errors == [None, E[error or "INVALID_RECORD"], None]
 
 
 def test_a_record_is_delivered_alone_until_its_output_is_refused(broker):

@@ -36,9 +36,14 @@ def doc_comment(text: str) -> str:
     return "/**\n" + "".join(f" * {line}\n" for line in lines) + " */\n"
 
 
+def offered_arguments(action: str) -> list[Argument]:
+    """Return a fault's parameters without an optional error, which the libraries set with `error`."""
+    return [one for one in METHODS[action].arguments if one.name != "error" or one.default is REQUIRED]
+
+
 def fixed_arguments(action: str) -> list[Argument]:
     """Return the parameters for Java and Go, which have no defaults, and know `times` only as a filter."""
-    return [argument for argument in METHODS[action].arguments if argument.name != "times"]
+    return [argument for argument in offered_arguments(action) if argument.name != "times"]
 
 
 def java_method(action: str) -> str:
@@ -85,7 +90,7 @@ def node_arguments(action: str) -> tuple[list[Argument], list[str]]:
     """Return the positional arguments for Node.js, and the keys of the options that follow them."""
     kind = METHODS[action]
     positional, options = [], []
-    for argument in kind.arguments:
+    for argument in offered_arguments(action):
         if argument.default is REQUIRED or argument.name in ("seconds", "group", "count"):
             positional.append(argument)
         else:

@@ -587,6 +587,7 @@ NAMES: dict[str, dict[str, str]] = {
         "split_key transactions unnoticed"
     },
     "exploration.judging.ledger": {".compat.exploration": "weight", "itertools": "accumulate"},
+    "exploration.planning.request_plan": {".compat.exploration": "plan"},
     "exploration.running.settling": {".compat.exploration": "reaches_zero_lag"},
     "testing.exploration.safety": {
         ".compat.exploration": "clear",
@@ -602,7 +603,8 @@ NAMES: dict[str, dict[str, str]] = {
     "testing.fault_plan": {
         ".exploration.planning.fault": "Fault",
         ".exploration.reporting.findings": "check_acceptance",
-        ".exploration.planning.request_plan": "plan unplanned",
+        ".exploration.planning.request_plan": "unplanned",
+        ".compat.exploration": "plan",
     },
     "testing.fault_search": {
         ".exploration.reporting.findings": "Findings Outcome excerpt",

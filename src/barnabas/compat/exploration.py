@@ -20,6 +20,7 @@ from barnabas.exploration.observing import history
 from barnabas.exploration.observing.history import NO_GROUP
 from barnabas.exploration.planning.placement import PLACEMENTS
 from barnabas.exploration.planning.plan import Scope
+from barnabas.exploration.planning.request_plan import Counts, by_api
 from barnabas.exploration.reporting.summary import Summary
 from barnabas.exploration.running.search import assess_outcome
 
@@ -27,6 +28,10 @@ comparison, consumer_rules, links, logins, output_rules, safety = (
     import_module(f"barnabas.testing.exploration.{name}")
     for name in ("comparison", "consumer_rules", "links", "logins", "output_rules", "safety")
 )
+
+
+def plan(seen: Counts) -> list[Any]:
+    return sorted(by_api(seen), key=lambda fault: fault.after)
 
 
 def judge(fault: Any, runs: Any, baselines: Any, *, has_failed: bool) -> list[Verdict]:

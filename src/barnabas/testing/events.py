@@ -53,6 +53,7 @@ OLD_TIMESTAMPS: Final = "old timestamps"
 """The `detail` of a `stored` event whose batch has timestamps older than the producer id expiration.
 
 A broker may expire that producer's state at any time, and then cannot recognise a retry as a duplicate.
+Retention counts from the timestamps too.
 """
 
 
@@ -148,6 +149,15 @@ class Event:
     added: tuple[tuple[str, str], ...] = ()
     removed: tuple[tuple[str, str], ...] = ()
     offsets: tuple[int, ...] = ()
+
+    def told(self, template: str) -> str:
+        """Fill a report's template with the event's attributes. `{place}` is its topic and partition."""
+        fields = {name: getattr(self, name) for name in Event.__slots__}
+        return template.format(**fields, place=f"{self.topic}-{self.partition}")
+
+    def keys_text(self, count_max: int) -> str:
+        keys = list(dict.fromkeys(key for key, _ in self.records if key))
+        return ", ".join([*keys[:count_max], "..."] if keys[count_max:] else keys)
 
     def __post_init__(self) -> None:
         for name, released in _RELEASED_NAMES.get(self.kind, {}).items():

@@ -395,6 +395,9 @@ class Replay(BatchCut):
     On the group's coordinator, the withholding ends when a member has rejoined and fetches its committed
     offsets. Other brokers see neither the rejoin nor the OffsetFetch. They stop withholding when a consumer
     fetches the delivered records a second time.
+
+    A consumer that uses `assign()` is no member, so only a signal can interrupt it. It never rejoins, and the
+    withholding ends when its next process fetches the committed offsets.
     """
 
     def __init__(self, rule: FaultRule) -> None:
@@ -402,6 +405,7 @@ class Replay(BatchCut):
         self.limit_ms = _WITHHELD_MS_MAX
         self._joined_ms: int | None = None
         self._rejoined: str | None = None
+        self._has_member = False
         self._fetch_offsets: dict[tuple[str, int], int] = {}
         self._delivered_from: dict[tuple[str, int], int] = {}
 
@@ -430,6 +434,8 @@ class Replay(BatchCut):
             self._follow_fetch(request, image)
         if key == ApiKey.OFFSET_FETCH and self._rejoined in groups_in(request):
             self.is_over = True
+        if key == ApiKey.OFFSET_FETCH and self._rebalanced is not None and not self._has_member:
+            self.is_over |= any(map(self.is_reader, groups_in(request)))
         return super().applies_to(key, request, image, node_id)
 
     @property
@@ -440,9 +446,11 @@ class Replay(BatchCut):
         key, request = incoming.key, incoming.request
         if key != ApiKey.FETCH and any(map(self._rule.covers_group, incoming.groups)):
             self._joined_ms = self._joined_ms or incoming.now_ms
+            self._has_member |= key == ApiKey.JOIN_GROUP or bool(getattr(request, "member_id", ""))
         if key in COMMITS:  # a commit at assignment, as Spring makes, has no records to deliver again
             offsets = (one.committed_offset for topic in request.topics for one in topic.partitions)
-            is_own = request.member_id and any(map(self._rule.covers, incoming.topics))
+            can_interrupt = request.member_id or (self._rule.kind.signal and incoming.is_from_service)
+            is_own = can_interrupt and any(map(self._rule.covers, incoming.topics))
             return not (is_own and (self._has_delivered or any(offset > 0 for offset in offsets)))
         if key not in HEARTBEATS or is_joining_or_leaving(key, request):
             return False

@@ -293,9 +293,13 @@ class HoldOutput(FaultKind):
 
 
 class RefuseOutput(FaultKind):
-    """Fail produce requests with INVALID_RECORD, which no client retries."""
+    """Fail produce requests with INVALID_RECORD, which no client retries.
+
+    With the error UNKNOWN_SERVER_ERROR, the refusal is not the record's fault, and no client retries either.
+    """
 
     action = explored_as = "refuse_output"
+    arguments = (Argument("error", default=None, option="Another error to return."),)
     filters, errors = (*_BUT_GROUP, "from_record"), {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD}
     is_once, file = True, "fault-2"
 

@@ -168,6 +168,7 @@ class Recorder:
                 with suppress(DecodeError):
                     batch = parse_header(one.records or b"")
                     age_ms = services.clock.wall_ms() - batch.max_timestamp
+                    is_old = batch.max_timestamp >= 0 and age_ms > _PRODUCER_EXPIRATION_MS
                     self._records_count += max(0, batch.records_count)
                     records = _records(one.records) if self._records_count <= _RECORDS_MAX else []
                     yield Event(
@@ -180,9 +181,7 @@ class Recorder:
                         offset=-1,
                         count=batch.records_count,
                         transaction=request.transactional_id or "" if batch.is_transactional else "",
-                        detail=OLD_TIMESTAMPS
-                        if batch.has_producer_id and age_ms > _PRODUCER_EXPIRATION_MS
-                        else "",
+                        detail=OLD_TIMESTAMPS if is_old else "",
                         records=tuple(map(fingerprint, records)),
                         producer="idempotent" if batch.has_producer_id else "" if request.acks else "acks=0",
                         is_service=connection.listener_name == SERVICE_LISTENER,

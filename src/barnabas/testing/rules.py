@@ -17,7 +17,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import schema
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.testing.kinds import ACTIONS, ALL_KINDS, FILTERS, REQUIRED, Throttle
+from barnabas.testing.kinds import ACTIONS, ALL_KINDS, FILTERS, REQUIRED, RefuseOutput, Throttle
 from barnabas.testing.name_patterns import DECLARED_SERVICE, matches, pattern_of
 
 if TYPE_CHECKING:
@@ -106,6 +106,8 @@ class FaultRule:
         has_api = any(argument.name == "api" for argument in self.kind.arguments)
         self.errors = self._resolve() if has_api else self.kind.errors
         """The API keys that the rule matches, each with the error to return, if any."""
+        if self.error is not None and isinstance(self.kind, RefuseOutput):
+            self.errors = dict.fromkeys(self.errors, self._error_code())
         self.hits = 0
         self.matched = 0
         self._random = Random(self.seed)
@@ -176,7 +178,10 @@ class FaultRule:
                 raise ValueError(f"{name} {message.lower()}s have no {what}")
         if all(one.name != "error" for one in self.kind.arguments):
             return {key: ErrorCode.NONE}
-        return {key: ErrorCode(_look_up("error", self.error, [code for code in ErrorCode if code]))}
+        return {key: self._error_code()}
+
+    def _error_code(self) -> ErrorCode:
+        return ErrorCode(_look_up("error", self.error, [code for code in ErrorCode if code]))
 
     def resume(self, hits: int, matched: int) -> None:
         """After a broker restart, restore how many requests this rule had hit and matched before."""

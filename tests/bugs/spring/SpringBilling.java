@@ -116,9 +116,7 @@ public class SpringBilling {
           context.getBean(KafkaListenerEndpointRegistry.class).getListenerContainer("billing");
       verifier.assign(List.of(new TopicPartition("invoices", 0)));
       verifier.seek(new TopicPartition("invoices", 0), 0);
-      // The default handler makes ten attempts, and each waits for a fetch of half a second.
-      Duration patience = Duration.ofSeconds(bug.equals("skips_failures") ? 40 : 15);
-      long deadline = System.nanoTime() + patience.toNanos();
+      long deadline = System.nanoTime() + Duration.ofSeconds(15).toNanos();
       while ((invoiced.size() < 4 || !isConsumed(verifier)) && System.nanoTime() < deadline) {
         verifier.poll(Duration.ofMillis(200)).forEach(one -> invoiced.add(one.value()));
         if (!listener.isChildRunning()) {

@@ -110,7 +110,8 @@ def test_a_row_without_its_record_is_lost_in_a_service_without_input(run, expect
     steps = f"{WITHOUT_INPUT}, fault @, {run}, settled"
     assert ending("refuse_output,topic=invoices", steps, PAYS).startswith(expected)
     if expected != "safe" and ">outbox" not in run:
-        assert ending("refuse_output,topic=invoices", steps, PAYS, has_failed=True).startswith("lost")
+        waited = steps.replace("settled", "test_ended +10, settled")
+        assert ending("refuse_output,topic=invoices", waited, PAYS, has_failed=True).startswith("lost")
 
 
 def test_a_service_without_input_gets_faults_in_its_calls_and_a_crash():

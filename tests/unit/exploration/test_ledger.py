@@ -88,8 +88,8 @@ def test_a_producer_is_not_taken_for_the_test_because_its_reader_has_a_fixed_gro
     ]
 
 
-@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "lost")])
-def test_a_missing_record_with_a_failed_test_is_lost_however_long_that_waited(wait, expected):
+@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "differs")])
+def test_a_refused_record_is_lost_if_the_failed_test_waited_for_it(wait, expected):
     run = f"declared @, fault, refuse a1, test_ended +{wait}, settled"
     assert ending(REFUSE, run, f"declared @, {PRODUCER}", has_failed=True).startswith(expected)
 
@@ -151,7 +151,11 @@ def test_a_service_that_does_not_wait_for_its_sends_has_one_cause(race):
         ("take_partitions*", REDELIVER, True),
         ("take_partitions,group=audit", REDELIVER, False),
         (f"{REFUSE},after=3", f"{REFUSE},from_record=4", True),
-        (REFUSE, f"{REFUSE},from_record=4", False),
+        (REFUSE, f"{REFUSE},from_record=4", True),
+        (f"{REFUSE},from_record=4", REFUSE, False),
+        (REFUSE, f"{REFUSE},times=all", False),
+        (REFUSE, "refuse_output:UNKNOWN_SERVER_ERROR,topic=invoices", False),
+        ("refuse_output*", "refuse_output:UNKNOWN_SERVER_ERROR,topic=invoices", True),
         ("drop_request:Fetch", "drop_request:Fetch,only=orders", True),
         ("refuse_output,topic=zip-12345", "refuse_output,topic=zip-*", True),
         ("fail_calls,target=cache*", "fail_calls,target=db", False),

@@ -10,7 +10,7 @@ from barnabas.exploration.judging.verdicts import assess
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import PROGRESS_KINDS, SERVICE_KINDS, Fault
 from barnabas.exploration.planning.plan import DEFAULT_KINDS, KINDS, Scope, choose, parse_kinds
-from barnabas.exploration.planning.request_plan import plan
+from barnabas.exploration.planning.request_plan import by_api
 from barnabas.exploration.reporting.findings import CAUSES, Outcome, check_acceptance, explain
 from barnabas.exploration.running.search import search
 from barnabas.testing.events import OLD_TIMESTAMPS, Event
@@ -139,7 +139,7 @@ def test_a_run_is_compared_with_the_broker_of_the_same_test():
 
 
 def test_the_retry_of_an_idempotent_producer_counts_once_and_old_timestamps_are_named():
-    first = Event(kind="stored", topic="a", count=1, offset=0, detail=OLD_TIMESTAMPS)
+    first = Event(kind="stored", topic="a", count=1, offset=0, detail=OLD_TIMESTAMPS, producer="idempotent")
     assert History([first, first]).end.visible == {"a": 1}
     twice = History([Event(kind="fault"), first, Event(kind="stored", topic="a", count=1, offset=1)])
     assert causes("restart:Produce", twice, History([first]), has_failed=True) == ["expired_producer"]
@@ -183,7 +183,8 @@ def test_one_fault_of_each_kind_comes_before_a_second():
 @pytest.mark.quick(cases=6)
 @pytest.mark.parametrize("service", CASES)
 def test_requests_alone_is_the_plan_that_needs_no_history(service):
-    assert planned(service, kinds=["requests"]).faults == plan({("", None): RUNS[service][""]["seen"]})
+    expected = sorted(by_api({("", None): RUNS[service][""]["seen"]}), key=lambda fault: fault.after)
+    assert planned(service, kinds=["requests"]).faults == expected
 
 
 def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named():
@@ -230,7 +231,7 @@ def test_kinds_are_a_list_with_default_and_all():
     [
         "hold_output:x",
         "hold_output:",
-        "refuse_output:1",
+        "refuse_output:1:1",
         "add_gaps",
         "hold_output,group=a",
         "add_partitions:0,topic=a",

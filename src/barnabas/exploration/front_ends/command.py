@@ -24,10 +24,7 @@ from barnabas.exploration.options import Options
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.request_plan import by_api
 from barnabas.exploration.reporting import page
-from barnabas.exploration.reporting.findings import (
-    ENDED_EARLY,
-    Outcome,
-)
+from barnabas.exploration.reporting.findings import ENDED_EARLY, Outcome
 from barnabas.exploration.running import shared_trial
 from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.search import IsCertain

@@ -20,6 +20,10 @@ from barnabas.testing.value_hashes import field_hashes
 
 _Identity = Callable[[Record], object]
 _KEY: Final = attrgetter("key")
+OLD_RECORDS: Final = (
+    "Its records have timestamps that are over a day old. Retention counts from a record's timestamp, so it "
+    "would delete them early, or at once"
+)
 
 
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
@@ -180,5 +184,6 @@ def _of_topic(run: Ledger, topic: str) -> Iterator[Difference]:
     ):
         if count:
             text = f"{name}: {count} record(s) {words} ({usual.count} without a fault)"
+            text += f". {OLD_RECORDS}" if now.has_old_timestamps else ""
             is_stale = how is How.CHANGED and run.has_failed and run.roles.is_table(topic)
             yield Difference(how, text, topic, is_lacking=how is How.MISSING or is_stale)

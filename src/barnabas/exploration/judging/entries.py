@@ -9,7 +9,7 @@ from enum import Enum, auto
 from barnabas.exploration.judging.rows import has_records
 from barnabas.exploration.observing.history import History, Record
 from barnabas.exploration.planning.fault import Fault
-from barnabas.testing.events import Event
+from barnabas.testing.events import OLD_TIMESTAMPS, Event
 from barnabas.testing.kinds import AddAborted, OddInput, Restart
 
 
@@ -93,6 +93,7 @@ class TopicEntry:
         self.batches = [batch for batch in history.end.batches if batch.topic == name]
         self.seeded = history.on_topic(name, "seeded")
         self.stored = history.on_topic(name, "stored")
+        self.has_old_timestamps = any(batch.detail == OLD_TIMESTAMPS for batch in self.stored)
         self.refusals = history.on_topic(name, "refused")
         self.inserted = history.on_topic(name, "inserted")
         self.assignments = history.on_topic(name, "assigned")

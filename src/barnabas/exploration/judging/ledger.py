@@ -236,6 +236,10 @@ class Ledger:
         is_stream = not (account.is_calls or self.roles.is_table(account.sink))
         return is_stream and inputs > 0 and self.base.topic(account.sink).count % inputs == 0
 
+    def changed_records(self, topic: str) -> list[Record]:
+        usual = {record.value for record in self.base.topic(topic).records}
+        return [record for record in self.topic(topic).records if record.value not in usual]
+
     def _counts(self) -> Counter[str]:
         topics = (topic for topic in self.history.end.visible if topic not in self.roles.internal)
         return Counter({topic: self.topic(topic).count for topic in topics})

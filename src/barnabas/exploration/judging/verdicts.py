@@ -32,6 +32,7 @@ from barnabas.exploration.judging.properties.result import (
 from barnabas.exploration.judging.roles import GivenRoles, roles_of
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import NO_FAULT, PROGRESS_KINDS, Fault
+from barnabas.exploration.planning.moments import BY_CHANCE
 from barnabas.exploration.planning.placement import PLACEMENTS
 
 Causes = Collection[tuple[str, str]]
@@ -44,6 +45,7 @@ OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
 Timing decides whether a run shows only the early commit, or also a lost record.
 """
 
+_TOLD_MS: Final = 4_000  # a test that fails later than this after a fault has waited for its records
 _EXPLANATIONS: Final = (
     "expired_producer",
     "replayed",
@@ -273,6 +275,18 @@ def _as_uncertain(run: Ledger, verdict: Verdict) -> Difference | None:
     return None
 
 
+def _as_reported(run: Ledger, found: Difference) -> Difference:
+    """Mark missing output that the test may never have sent, because a gateway answered it with an error."""
+    waited_ms = run.service.test_end.time_ms - run.hit.time_ms if run.hit and run.service.test_end else 0
+    if found.how is not How.MISSING or run.roles.groups or not run.has_failed or waited_ms > _TOLD_MS:
+        return found
+    for now, due in run.beside_base():
+        sent = [batch.count for batch in run.after_hit("stored", "refused") if batch.topic == now.sink]
+        if len(sent) > 1 or (sum(sent) > 1 and len(now.rows) >= due.count):
+            return found
+    return found._replace(text=f"{found.text}. The test may have stopped at an error", may_be_reported=True)
+
+
 def _is_spread(run: Ledger) -> bool:
     return run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
 
@@ -305,7 +319,8 @@ def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | N
         return Clearance(False, reason)
     moment = placement.moment
     if missed := moment.why_missed(run):
-        return Clearance(False, missed, is_harmless=is_equal and moment.has_substitute, is_missed=True)
+        is_harmless, is_chance = is_equal and moment.has_substitute, missed.endswith(BY_CHANCE)
+        return Clearance(False, missed, is_chance=is_chance, is_harmless=is_harmless, is_missed=True)
     return None
 
 
@@ -324,7 +339,7 @@ def _clearance(
     if isinstance(loss, Violated):
         loss = loss.otherwise
     note = loss.note if isinstance(loss, Holds) else ""
-    if differences := (*uncertain, *differences_of(run, note)):
+    if differences := (*uncertain, *(_as_reported(run, one) for one in differences_of(run, note))):
         return Clearance(
             False, incomplete or differences[0].text, differences=differences, is_partial=bool(incomplete)
         )
@@ -357,14 +372,14 @@ def _losses(run: Ledger, differences: Sequence[Difference], verdicts: Sequence[V
     """Yield a "lost" violation for each piece of output that is missing in a run whose test failed.
 
     Nothing is yielded if another violation explains the failure, or if the output may have gone to a dead
-    letter topic or an error table.
+    letter topic or an error table, or if the service may have told the test of the failure.
     """
     causes = {part.cause for verdict in verdicts for part in (verdict, *verdict.merged)}
     if not run.has_failed or run.service.backlog or not causes <= {*EARLY, "duplicates", "replayed"}:
         return
     for found in differences:
         may_be_set_aside = run.service.failures and run.detours - {found.subject}
-        if found.how is How.MISSING and not may_be_set_aside:
+        if found.how is How.MISSING and not (may_be_set_aside or found.may_be_reported):
             events = *run.service.failures[:1], *run.service.exits[:1], run.redelivery
             words = {"harm": f"{found.text}.", "sentence": "The service had settled, and the test failed."}
             lost = violation(run, "lost", found.subject, *events, table=found.table, **words)

@@ -284,13 +284,10 @@ class Fault:
             return False
         if is_pattern:
             return self.is_lasting or not other.is_lasting
-        is_same_position = (other.after, other.from_record) == (self.after, self.from_record)
-        # Earlier releases placed the same faults by counting requests.
-        is_released_position = bool(
-            self.from_record and not other.from_record and (other.after or self.group)
-        )
-        is_alike = (other.broker, other.is_lasting) == (self.broker, self.is_lasting)
-        return is_alike and (is_same_position or is_released_position)
+        if (other.broker, other.is_lasting) != (self.broker, self.is_lasting):
+            return False
+        is_variant = bool(self.from_record and not other.from_record)
+        return is_variant or (other.after, other.from_record) == (self.after, self.from_record)
 
     @property
     def _fields(self) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from barnabas.exploration.judging.ledger import Ledger
 from barnabas.testing.events import HEARTBEATS, Event, Kind
 
 ONE_RECORD: Final = "the test sends only one record"
+BY_CHANCE: Final = ", which its producer chooses anew in each run"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,15 +38,11 @@ def _with_input_size(run: Ledger, reason: str) -> str:
 
 
 def _lacks(kind: Kind, reason: str, run: Ledger) -> str:
-    return "" if run.history.of(kind) else reason
-
-
-def _why_no_late_response(run: Ledger) -> str:
-    return "" if run.after_hit("stored") else "no record was stored whose response could be late"
+    return "" if run.after_hit(kind) else reason
 
 
 def _why_no_exit(run: Ledger) -> str:
-    return "" if run.after_hit("exited") else "the service did not exit at the signal"
+    return _lacks("exited", "the service did not exit at the signal", run)
 
 
 def _why_no_exit_at(kind: Kind, run: Ledger) -> str:
@@ -182,7 +179,9 @@ def _why_no_new_partition(run: Ledger) -> str:
         {batch.partition for batch in each.history.on_topic(topic, "seeded", "stored")}
         for each in (run, run.base)
     )
-    return f"no record of {run.name(topic)} went to a new partition" if now <= usual else ""
+    keys, usual_keys = ({record.key for record in each.topic(topic).updates} for each in (run, run.base))
+    chance = BY_CHANCE if "" in keys or keys != usual_keys else ""
+    return f"no record of {run.name(topic)} went to a new partition{chance}" if now <= usual else ""
 
 
 ANY: Final = Moment("", lambda _: "")
@@ -192,7 +191,9 @@ OUTPUT_HELD: Final = Moment(
 OUTPUT_REFUSED: Final = Moment(
     "An output record is refused.", partial(_lacks, "refused", "no record was refused")
 )
-RESPONSE_LATE: Final = Moment("A record is stored while its producer waits.", _why_no_late_response)
+RESPONSE_LATE: Final = Moment(
+    "A record is stored while its producer waits.", partial(_lacks, "stored", "no response could be late")
+)
 REPLAY: Final = Moment(
     "The service gets a record again, or resumes at an offset that it stored itself.", _why_no_replay
 )

@@ -59,6 +59,7 @@ class Sites:
             not the test, may have written them. So their Produce requests may get faults too.
         inferred_test_readers: the consumer groups that seem to belong to the test, although neither the user
             nor the testing library says so.
+        assigned: the service's consumers that commit offsets without joining their group, as with `assign()`.
     """
 
     base: Ledger
@@ -69,6 +70,7 @@ class Sites:
     targets: Sequence[Account]
     readers: Sequence[Reader]
     inferred_test_readers: Sequence[Reader]
+    assigned: Sequence[Reader] = ()
 
 
 Queues = Iterator[list[Fault]]
@@ -184,7 +186,9 @@ def _refuse_output(sites: Sites, fault: Fault) -> Queues:
         [*committed, *(account.sink for account in sites.outputs), *sites.other_written]
     ):
         refused = replace(fault, topic=topic)
-        yield [refused, replace(refused, is_lasting=topic in committed), _at_last_record(sites, refused)]
+        faults = [refused, replace(refused, is_lasting=topic in committed), _at_last_record(sites, refused)]
+        has_no_input = any(account.sink == topic and not account.groups for account in sites.outputs)
+        yield [*faults, replace(refused, arguments=("UNKNOWN_SERVER_ERROR",))] if has_no_input else faults
 
 
 def _refuse_alone(sites: Sites, fault: Fault) -> Queues:
@@ -207,9 +211,8 @@ def _after_records(fault: Fault, reader: Reader, count: int) -> Fault:
 
 def _before_last_record(sites: Sites, fault: Fault) -> Queues:
     history = sites.base.history
-    if fault.spec.signal and not sites.base.roles.has_listener:
-        return
-    first_topics = {reader.group: reader for reader in reversed(sites.readers)}
+    readers = [*sites.readers, *sites.assigned] if fault.spec.signal else sites.readers
+    first_topics = {reader.group: reader for reader in reversed(readers)}
     for reader in reversed(first_topics.values()):
         if reader.group in history.committers or fault.spec.signal:
             yield [_after_records(fault, reader, max(1, history.end.received[reader.topic] - 1))]
@@ -305,17 +308,15 @@ def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fau
 
 
 def _from_first_call(sites: Sites, fault: Fault) -> Queues:
-    if sites.base.roles.has_listener or not fault.spec.signal:
-        for account in sites.targets:
-            if account.groups:
-                yield [replace(fault, target=account.sink)]
-            else:  # its first calls are those of its startup
-                yield _at_decisive_calls(sites, fault, account)[:1]
+    for account in sites.targets:
+        if account.groups:
+            yield [replace(fault, target=account.sink)]
+        else:  # its first calls are those of its startup
+            yield _at_decisive_calls(sites, fault, account)[:1]
 
 
 def _at_output_without_input(sites: Sites, fault: Fault) -> Queues:
-    if sites.base.roles.has_listener:
-        yield from ([replace(fault, topic=account.sink)] for account in sites.outputs if not account.groups)
+    yield from ([replace(fault, topic=account.sink)] for account in sites.outputs if not account.groups)
 
 
 def _hold_calls(sites: Sites, fault: Fault) -> Queues:
@@ -336,9 +337,8 @@ def _fail_call(sites: Sites, fault: Fault) -> Queues:
 
 
 def _at_calls_of_first_record(sites: Sites, fault: Fault) -> Queues:
-    if sites.base.roles.has_listener or not fault.spec.signal:
-        for account in sites.targets:
-            yield _at_decisive_calls(sites, fault, account)
+    for account in sites.targets:
+        yield _at_decisive_calls(sites, fault, account)
 
 
 def _at_inputs(sites: Sites, fault: Fault) -> Queues:
@@ -413,7 +413,7 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         _refuse_output,
         "The broker refuses the first record of an output topic, and in another run the last. If the "
         "service commits its input, a further run refuses every record until the service has stopped twice "
-        "or the test's body ends.",
+        "or the test's body ends. If it has no Kafka input, a further run returns UNKNOWN_SERVER_ERROR.",
         aims_at=_LOST,
         moment=moments.OUTPUT_REFUSED,
     ),

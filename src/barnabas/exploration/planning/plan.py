@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from itertools import zip_longest
 from typing import Final
 
-from barnabas.exploration.judging.differences import uncompared
+from barnabas.exploration.judging.differences import OLD_RECORDS, uncompared
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.roles import TEST, TEST_TABLE, GivenRoles, Roles, roles_of
 from barnabas.exploration.judging.verdicts import base_ledger
@@ -163,13 +163,12 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
     }
     written = [topic for topic in history.end.visible if scope.admits(history.on_topic(topic, "stored"))]
     read = [topic for topic in history.groups_by_topic if scope.admits(history.on_topic(topic, "delivered"))]
-    readers, test_readers = list[Reader](), list[Reader]()
-    for topic in read:
-        readers += (
-            Reader(group, topic) for group in sorted(members.intersection(roles.readers.get(topic, ())))
-        )
-        groups = members & roles.test_groups.intersection(roles.test_readers.get(topic, ()))
-        test_readers += (Reader(group, topic) for group in sorted(groups))
+
+    def among(groups: set[str], by_topic: Mapping[str, frozenset[str]]) -> list[Reader]:
+        return [Reader(one, topic) for topic in read for one in sorted(groups & by_topic.get(topic, set()))]
+
+    readers = among(members, roles.readers)
+    test_readers = among(members & roles.test_groups, roles.test_readers)
     without_input = [topic for topic, groups in roles.outputs.items() if not groups and scope.is_explicit]
     return Sites(
         base=base,
@@ -190,7 +189,15 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
         ],
         readers=readers + test_readers if scope.is_explicit else readers,
         inferred_test_readers=[] if roles.source else test_readers,
+        assigned=among(set(base.committers) - members, roles.readers),
     )
+
+
+def _queues(sites: Sites) -> Iterator[list[Fault]]:
+    for method, placement in PLACEMENTS.items():
+        template = Fault(sites.base.history.fixture, None, method, (), 0)
+        if sites.base.roles.has_listener or not template.spec.signal:
+            yield from placement.place(sites, template)
 
 
 def _only(api: str, request: Event, roles: Roles) -> str | None:
@@ -302,35 +309,35 @@ def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]
         for group in roles.groups:
             if group != NO_GROUP and group_filter(group) not in rebalanced:
                 yield f"a rebalance of group {base.name(group)}"
-    if "partitions" in scope.kinds:
-        for topic in roles.inputs:
-            if "#" in topic:
-                yield f"more partitions for {base.name(topic)}, whose name is random"
+    for topic in roles.inputs:
+        if "partitions" in scope.kinds and "#" in topic:
+            yield f"more partitions for {base.name(topic)}, whose name is random"
     for account in base.accounts:
         if "hold_output" in scope.kinds and account.groups and not account.has_commits:
             yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
-    yield from _lagging(base)
+        if base.topic(account.sink).has_old_timestamps:
+            yield f"retention of {base.name(account.sink)}. {OLD_RECORDS}"
+    for group in roles.groups:
+        if group != NO_GROUP and base.group(group).lag:
+            yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
     if history.of("called") and not roles.targets:
         yield "calls, because none of them followed the delivery of a record"
     if not scope.is_explicit:
         yield from _spared_by_inference(base, scope)
 
 
-def _lagging(base: Ledger) -> Iterator[str]:
-    for group in base.roles.groups:
-        if group != NO_GROUP and base.group(group).lag:
-            yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
-
-
 def _gaps(base: Ledger, scope: Scope) -> Iterator[tuple[Place, str]]:
     for place, reason in uncompared(base).items():
         yield (place,), reason
     if "calls" in scope.kinds and base.committers:
-        for store in base.outcome.without_calls:
-            yield (
-                (("kind", "calls"), ("target", store)),
-                "no call to this store can be held, so a commit that precedes its rows would not show",
-            )
+        reason = "no call to this store can be held, so a commit that precedes its rows would not show"
+        yield from (((("kind", "calls"), ("target", store)), reason) for store in base.outcome.without_calls)
+    sites, is_declared = _sites(base, scope), base.roles.has_listener
+    if (is_declared or sites.assigned) and not sites.readers and base.roles.seeds.intersection(sites.inputs):
+        planned = {queue[0].kind for queue in _queues(sites) if queue}
+        for kind in sorted({"crash", "deploy"}.intersection(scope.kinds) - planned):
+            lack = "makes no commit or call to stop it at" if is_declared else "nothing restarts it"
+            yield (("kind", kind),), f"the consumer joins no group, and {lack}"
 
 
 def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[Place, str]]:
@@ -370,13 +377,9 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
     complete = [base for base in bases if not base.of("truncated")]
     requests = _request_faults(seen, complete, scope) if REQUESTS in scope.kinds else Plan([], [])
     ledgers = [base_ledger(base, scope.roles) for base in complete]
-    queues = [requests.faults]
-    for ledger in ledgers:
-        sites = _sites(ledger, scope)
-        for method, placement in PLACEMENTS.items():
-            queues += placement.place(sites, Fault(ledger.history.fixture, None, method, (), 0))
-    queues = [queue for queue in queues if queue and queue[0].kind in scope.kinds]
-    queues = [queue for queue in queues if PROGRESS_KINDS.get(queue[0].kind) not in scope.kinds]
+    queues = [requests.faults, *(queue for ledger in ledgers for queue in _queues(_sites(ledger, scope)))]
+    kinds = [kind for kind in scope.kinds if PROGRESS_KINDS.get(kind) not in scope.kinds]
+    queues = [queue for queue in queues if queue and queue[0].kind in kinds]
     first = [queue[0] for queue in queues if queue[0].spec is NoFault]
     queues = [queue for queue in queues if queue[0].spec is not NoFault]
     by_kind = (_in_turns(queue for queue in queues if queue[0].kind == kind) for kind in scope.kinds)

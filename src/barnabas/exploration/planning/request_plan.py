@@ -60,14 +60,6 @@ def unplanned(seen: Counts) -> list[str]:
     )
 
 
-def plan(seen: Counts) -> list[Fault]:
-    """Return the faults to try, given the request counts by API.
-
-    The faults at each API's first request come first, then those at the second, and so on.
-    """
-    return sorted(by_api(seen), key=lambda fault: fault.after)
-
-
 def by_api(seen: Counts) -> list[Fault]:
     """Return the faults to try, given the request counts by API.
 

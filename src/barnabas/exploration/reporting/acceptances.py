@@ -40,7 +40,7 @@ failure. So an `accept` entry with qualifiers allows those duplicates only if it
 
 _QUALIFIERS: Final = {
     **dict.fromkeys(CAUSES, ("topic", "table", "kind")),
-    **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind")),
+    **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind", "fault")),
     UNJUDGED: ("kind", "target", "fault", "table", "topic"),
 }
 
@@ -112,6 +112,8 @@ def difference_name(fault: Fault, difference: Difference) -> Name:
     - The fault added or changed input, which may have caused the difference.
     - The service repeated output for input that it had already finished before the fault.
     - The service repeated output although the fault only delayed it.
+
+    If the service may have told its caller, the entry names the fault. Each error needs its own answer.
     """
     has_other_input = fault.spec.changes_input or may_be_a_limit(fault, difference)
     has_own_cause = difference.how is How.REPLAYED or _needs_kind(fault, difference)
@@ -121,6 +123,7 @@ def difference_name(fault: Fault, difference: Difference) -> Name:
         table=difference.table,
         column=difference.column,
         kind=fault.kind if has_other_input or has_own_cause else "",
+        fault=":".join([fault.method, *fault.arguments]) if difference.may_be_reported else "",
     )
 
 

@@ -53,7 +53,8 @@ _FIXES: Final = {
     "bypassed_transaction": "Send the offsets to the transaction, and turn off the consumer's own commits.",
     "last_offset": "Commit the offset of the next record: the last one plus 1.",
     "expired_producer": "Give records current timestamps. These are over a day old, so the broker forgets "
-    "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
+    "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry. Retention "
+    "would also delete those records early.",
     "read_uncommitted": "Set isolation.level=read_committed.",
 }
 """The suggested fix for each kind of bug whose evidence shows the mistake directly."""

@@ -170,12 +170,7 @@ class Findings:
 
     def unneeded(self, accepted: Sequence[str]) -> list[str]:
         """Return the entries of the user's `accept` list that allowed none of the bugs that were found."""
-        return [
-            text
-            for text in accepted
-            if text not in self.used
-            and not (_is_fault(text) and any(one.is_covered_by(text) for one in self.known))
-        ]
+        return [text for text in accepted if text not in self.used]
 
     def by_cause(self) -> list[list[Fault]]:
         """Group the faults that exposed a bug, with one list for each distinct bug."""
@@ -343,16 +338,13 @@ def _history_lines(events: Sequence[Event]) -> list[str]:
     told = [one for one in events if one.kind in _EVENT_TEXTS][:_EVENTS_MAX]
     lines = []
     for one in told:
-        fields = {name: getattr(one, name) for name in Event.__slots__} | {
-            "place": f"{one.topic}-{one.partition}"
-        }
-        text = _EVENT_TEXTS[one.kind].format_map(fields)
+        text = one.told(_EVENT_TEXTS[one.kind])
         if one.kind == "fault" and one.client:
             text += f" from {one.client!r}"
         if one.transaction and one.kind in ("stored", "committed"):
             text += " in a transaction"
-        if keys := list(dict.fromkeys(key for key, _ in one.records if key)):
-            text += f" (key {', '.join(keys[:_NAMES_MAX])}{', ...' if keys[_NAMES_MAX:] else ''})"
+        if keys := one.keys_text(_NAMES_MAX):
+            text += f" (key {keys})"
         lines.append(printable(f"    {(one.time_ms - told[0].time_ms) / 1000:6.2f} s  {text}"))
     return lines
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.moments import BY_CHANCE
 from barnabas.exploration.planning.placement import PLACEMENTS
 from barnabas.exploration.planning.plan import Plan
 from barnabas.exploration.reporting.acceptances import (
@@ -127,6 +128,7 @@ class Gate:
             )
             if fault.is_injected and tested and not is_made_up_for:
                 reasons.setdefault(run_name(fault), reason)
+        reasons = {name: reason for name, reason in reasons.items() if not reason.endswith(BY_CHANCE)}
         reasons |= {Name(UNJUDGED, place): reason for place, reason in plan.gaps.items()}
         gaps = []
         for name, reason in reasons.items():

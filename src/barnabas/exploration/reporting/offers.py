@@ -57,6 +57,8 @@ _REMEDIES: Final = {
     f"or `barnabas run --proxy`, or {_OBSERVE}",
     NO_OUTCOME: f"Give the proxy a PostgreSQL, MySQL or HTTP URL, or {_OBSERVE}",
     NOT_COMMITTED: _DECLARE,
+    "nothing restarts it": "Start it with the test broker's service method or `barnabas run --service`",
+    "to stop it at": "Reach its store through a proxy, or kill it in your own test and accept this gap",
     UNSETTLED: "Replay the fault to see what the service waits for. If that is a backoff before a retry, "
     "shorten it in the test",
     "before all input was committed": _DECLARE,
@@ -127,6 +129,10 @@ def meaning(name: Name) -> str:
     if (name.label, given.get("kind")) == ("replayed", "aborted"):  # those records are copies
         return printable(
             f"Aborted input may take effect in {place}; isolation.level=read_committed prevents that."
+        )
+    if name.label == "missing" and "fault" in given:
+        return printable(
+            f"This accepts a LOSS in {place}, unless the service tells its caller of the failure."
         )
     when = text_of(given.get("kind", "")).occasion
     if name.label in ("extra", "changed", "missing") and "kind" not in given:

@@ -41,10 +41,6 @@ def totals(findings: Findings, subject: str = "it") -> str:
     )
 
 
-def _with_advice(reason: str) -> str:
-    return ". ".join(with_remedy(reason)) if reason in (NO_EFFECT, NO_OUTCOME) else reason
-
-
 def _some(faults: Sequence[Fault]) -> str:
     return faults[0].option + (f" and {len(faults) - 1} more" if faults[1:] else "")
 
@@ -294,9 +290,10 @@ class Summary:
         reasons: dict[tuple[str, str], list[Fault]] = {}
         for fault, reason in self.findings.unjudged.items():
             result = "not exercised" if fault in self.findings.missed else "not judged"
-            reasons.setdefault((result, reason), []).append(fault)
+            text = ". ".join(with_remedy(reason)) if reason in (NO_EFFECT, NO_OUTCOME) else reason
+            reasons.setdefault((result, text), []).append(fault)
         return [
-            f"{result}: {len(faults)} run(s), because {_with_advice(reason)} ({_some(faults)})"
+            f"{result}: {len(faults)} run(s), because {reason} ({_some(faults)})"
             for (result, reason), faults in reasons.items()
         ]
 

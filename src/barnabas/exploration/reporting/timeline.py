@@ -21,7 +21,7 @@ _KEYS_MAX: Final = 6
 _LAYOUT: Final[dict[str, tuple[int | None, str, str]]] = {
     "fault": (None, "bad", "The fault hits {detail}"),
     "inserted": (INPUT, "warn", "{detail} in {place} at {offset}"),
-    "delivered": (INPUT, "info", "{place} {offsets}"),
+    "delivered": (INPUT, "info", "{place} at {offset}"),
     "sought": (INPUT, "", "fetches {place} from {offset}"),
     "held": (OUTPUT, "warn", "held: {count} for {place}"),
     "stored": (OUTPUT, "good", "stored: {count} in {place}"),
@@ -175,24 +175,13 @@ def _row(
     event: Event, first: Event, marks: dict[int, str], decisive: Collection[int], wrong: Collection[int]
 ) -> Row:
     lane, tone, text = _LAYOUT[event.kind]
-    keys = list(dict.fromkeys(key for key, _ in event.records if key))
-    last = event.end - 1
     return Row(
-        text.format(
-            place=f"{event.topic}-{event.partition}",
-            offsets=f"at {event.offset} to {last}" if last > event.offset else f"at {event.offset}",
-            offset=event.offset,
-            count=event.count,
-            detail=event.detail,
-            error=event.error,
-            ending=event.ending,
-            target=event.target,
-        ),
+        event.told(text + (f" to {event.end - 1}" if event.end - 1 > event.offset else "")),
         (event.time_ms - first.time_ms) / 1000,
         lane,
         "bad" if event.number in wrong else tone,
         event.group or event.client,
-        ", ".join(keys[:_KEYS_MAX] + ["..."] * bool(keys[_KEYS_MAX:])),
+        event.keys_text(_KEYS_MAX),
         marks.get(event.number, ""),
         event.number in decisive,
     )

@@ -314,16 +314,10 @@ class _Search:
         would end the same way.
         """
         clearance = result.clearance
-        if (
-            not self.is_strict
-            or result.fault.is_lasting
-            or result.verdicts
-            or not clearance
-            or clearance.is_safe
-            or clearance.differences
-        ):
-            return result
-        return self._attempt(result.fault)
+        is_inconclusive = clearance and not (result.verdicts or clearance.is_safe or clearance.differences)
+        if is_inconclusive and self.is_strict and not result.fault.is_lasting:
+            return self._attempt(result.fault)
+        return result
 
     def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
         """Inject several faults in one run of the test, and return a result for each that was triggered.

@@ -189,8 +189,6 @@ def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict 
     for row, commit in account.consumed:
         if row.lacks_effect and not row.may_be_merged:
             return _about_row(run, account, row, commit, row.failures[-1].event if row.failures else None)
-    if not account.consumed:
-        return None
     if expected.count != run.base.input_count(account.groups) or account.consumed_count <= account.count:
         return None
     commit = account.consumed[-1][1]

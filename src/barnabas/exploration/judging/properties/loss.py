@@ -74,7 +74,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
             yield Holds()  # a last value that is stale differs
             continue
         yield _lost(run, base, account, expected)
-        yield _changed_output(run, base, account)
+        yield _changed_output(run, account)
         yield _whereabouts(run, account, expected)
     for topic in run.missing if run.disturbance.nature is Nature.RETRIED else ():
         yield _fewer_records(run, base, topic)
@@ -166,18 +166,21 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdic
 def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict | None:
     """Report lost output by counting records, which works even if keys do not match output to input.
 
-    Three things must hold. The output topic has fewer records than in the run without a fault. The service
-    has committed all its input. And the broker refused a batch for that topic, after which no input was
-    redelivered.
+    The topic must have fewer records than the committed input is due, and a refused batch must be given up.
+    If only a part of the input is committed, each input record must cause one output record.
     """
-    if account.count >= expected.count or not (account.consumed and run.is_finished(account.groups)):
+    is_finished = run.is_finished(account.groups)
+    due = expected.count if is_finished else account.consumed_count
+    is_known = is_finished or expected.count == run.base.input_count(account.groups)
+    if account.count >= due or not (account.consumed and is_known):
         return None
     topics = run.roles.topics_of(account.groups)
     again = max((sent.number for topic in topics for sent in run.topic(topic).redeliveries), default=-1)
     last_stored = {record: batch.number for batch in account.effects for record in batch.records}
     for refusal in account.failures:
         is_retried = all(last_stored.get(record, -1) > refusal.number for record in refusal.records)
-        if refusal.number < again or (is_retried and run.disturbance.nature is Nature.RETRIED):
+        is_given_up = refusal.number > again if is_finished else _has_moved_on(account, refusal)
+        if not is_given_up or (is_retried and run.disturbance.nature is Nature.RETRIED):
             continue
         commit, name = account.consumed[-1][1], run.name(account.sink)
         return violation(
@@ -186,12 +189,18 @@ def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict 
             account.sink,
             refusal,
             commit,
-            harm=f"A failed send loses {expected.count - account.count} of {expected.count} "
-            f"records of {name}.",
+            harm=f"A failed send loses {due - account.count} of {expected.count} records of {name}.",
             sentence=f"{run.commit_text(commit)}, but the refused records are stored nowhere.",
             link=link_of(run, account),
         )
     return None
+
+
+def _has_moved_on(account: Account, refusal: Event) -> bool:
+    """Whether the service committed after a refusal, and then sent other records, but never the refused."""
+    commits = [commit.number for _, commit in account.consumed if commit.number > refusal.number]
+    later = [one for one in (*account.effects, *account.failures) if commits and one.number > commits[0]]
+    return bool(later) and all(set(refusal.records).isdisjoint(one.records) for one in later)
 
 
 def _row_without_record(run: Ledger, account: Account, expected: Account) -> Verdict | None:
@@ -279,15 +288,13 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
     )
 
 
-def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | None:
+def _changed_output(run: Ledger, account: Account) -> Verdict | None:
     """Report an output record whose value never appears in the run without a fault.
 
     This happens when a fault makes the service lose its state, such as a running total. It is a bug only if
     the test fails. Nothing is reported if every value is new, because the values may then be random.
     """
-    records = run.topic(account.sink).records
-    expected = {record.value for record in base.topic(account.sink).records}
-    changed = [record for record in records if record.value not in expected]
+    records, changed = run.topic(account.sink).records, run.changed_records(account.sink)
     if not (run.hit and 0 < len(changed) < len(records)) or run.may_be_diverted(account):
         return None
     return violation(

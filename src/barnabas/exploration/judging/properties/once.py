@@ -24,7 +24,7 @@ from barnabas.exploration.judging.properties.result import (
     link_of,
     violation,
 )
-from barnabas.testing.events import OLD_TIMESTAMPS, Event
+from barnabas.testing.events import Event
 
 
 def check(run: Ledger, base: Ledger) -> Result:
@@ -57,10 +57,11 @@ def _in_transactions(run: Ledger, base: Ledger, account: Account, expected: Acco
     if not (commit and account.has_commits and is_transactional) or run.disturbance.nature is Nature.INPUT:
         return None
     groups = [ledger.group(group) for ledger in (base, run) for group in account.groups]
+    has_usual_input = run.surplus.keys().isdisjoint(run.roles.inputs)
     if not any(other.transaction for group in groups for other in group.accepted_commits):
         cause, harm = "bypassed_transaction", f"A crash here writes records of {name} twice."
         evidence = f" outside the transaction that wrote {name}"
-    elif account.count > expected.count and run.has_fixed_ratio(account) and not _has_more_input(run):
+    elif account.count > expected.count and run.has_fixed_ratio(account) and has_usual_input:
         cause, harm = "visible_twice", f"Consumers of {name} get records twice, despite transactions."
         evidence = f", and its transactions made {account.count} records visible instead of {expected.count}"
     else:
@@ -77,10 +78,6 @@ def _in_transactions(run: Ledger, base: Ledger, account: Account, expected: Acco
         link=link_of(run, account),
         basis=Basis.HABIT if cause == "bypassed_transaction" else Basis.FAULT,
     )
-
-
-def _has_more_input(run: Ledger) -> bool:
-    return not run.surplus.keys().isdisjoint(run.roles.inputs)
 
 
 def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
@@ -122,7 +119,8 @@ def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
             pair = [first, batch]
             break
         seen.update(dict.fromkeys(batch.records, batch))
-    has_expired = run.disturbance.restarts_broker and any(batch.detail == OLD_TIMESTAMPS for batch in stored)
+    is_idempotent = any(batch.producer == "idempotent" for batch in stored)
+    has_expired = run.disturbance.restarts_broker and is_idempotent and run.topic(topic).has_old_timestamps
     return violation(
         run,
         "expired_producer" if has_expired else "duplicates",
@@ -133,11 +131,6 @@ def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
         sentence=f"The topic has {run.topic(topic).count} records instead of {base.topic(topic).count}.",
         basis=Basis.FAILED_TEST,
     )
-
-
-def _has_other_values(run: Ledger, account: Account) -> bool:
-    usual = {record.value for record in run.base.topic(account.sink).records}
-    return any(record.value not in usual for record in run.topic(account.sink).records)
 
 
 def _redelivered(run: Ledger) -> Verdict | None:
@@ -153,7 +146,7 @@ def _redelivered(run: Ledger) -> Verdict | None:
     is_loss = any(account.sink in run.missing and run.has_fixed_ratio(account) for account in run.outputs)
     if is_loss or (is_retry and (run.roles.targets or run.detours)):
         return None
-    if not (run.has_difference or any(_has_other_values(run, account) for account in run.outputs)):
+    if not (run.has_difference or any(run.changed_records(account.sink) for account in run.outputs)):
         return None
     groups, places = run.roles.readers[again.topic], ", ".join(run.dead_letters)
     letters = f" A record that was done went to {places}." if places and run.has_all_effects else ""

@@ -87,6 +87,7 @@ class Difference(NamedTuple):
         is_lacking: something is missing, so the difference may vanish if the service does more work.
         roles: `--role` values for the report to suggest, such as `service=billing`. They are set only if the
             difference depends on a guess about whether a client is the test's or the service's.
+        may_be_reported: the output is missing, but the service may have told its caller of the failure.
     """
 
     how: How
@@ -96,6 +97,7 @@ class Difference(NamedTuple):
     column: str = ""
     is_lacking: bool = False
     roles: tuple[str, ...] = ()
+    may_be_reported: bool = False
 
 
 @dataclass(frozen=True, slots=True)
