@@ -355,3 +355,22 @@ def test_a_copy_of_fetch_params_has_the_released_attributes(duplicate):
     params.cold_tries = 4
     assert (made.checked, made.cold_tries, made.may_wait, made.when_parked) == ({1: 2}, 3, False, print)
     assert made.max_bytes == params.max_bytes
+
+
+@pytest.mark.parametrize("passes_keywords", [False, True])
+def test_a_replacement_for_read_that_makes_its_own_parameters_still_explains(monkeypatch, passes_keywords):
+    from barnabas.admin_socket.explain.partition import explain_fetch
+
+    def explained():
+        reader, asked = broker.fetches.reader, [replica_setup.ask(0)]
+        return explain_fetch(reader, broker.manager.partitions, replica_setup.fetch_params(), asked, 0).steps
+
+    def read(self, params, requests, *, is_first, attempt=None, counted=True, records_bytes=0, trace=None):
+        params, keywords = replica_setup.fetch_params(), {"attempt": attempt, "trace": trace}
+        return original(self, params, requests, is_first=is_first, **keywords if passes_keywords else {})
+
+    broker, original = replica_setup.Broker(), FetchReader.read
+    broker.append()
+    expected = explained()
+    monkeypatch.setattr(FetchReader, "read", read)
+    assert explained() == expected

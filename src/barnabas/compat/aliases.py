@@ -161,6 +161,7 @@ MODULES: dict[str, str] = {
     "testing.exploration.comparison": ".compat.comparison",
     "testing.exploration.links": ".compat.links",
     "testing.exploration.logins": ".compat.logins",
+    "fetch.attempt": ".replica.read_attempt",
     "testing.shared_trial": ".exploration.running.shared_trial",
     "testing.time_limit": ".exploration.running.time_limit",
     "diagnostics": ".admin_socket",
@@ -622,6 +623,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "compat.adapters": {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
+    "fetch.reader": {"FetchReader": {".compat.replaced_read": "current_read withheld"}},
     "diagnosis.case": {"Case": {".compat.diagnosis": "doubts finished on_time throttled"}},
     "registry.changes": {"Candidate": {"": "means=is_equivalent_to"}},
     "registry.state": {"State": {"": "grows_by=counts_against_limit"}},
@@ -861,3 +863,8 @@ KEYWORDS: dict[str, dict[str, tuple[str, str]]] = {
     },
 }
 """Module -> class -> the module whose `convert` translates the keywords that it took, and those keywords."""
+
+WRAPPED: dict[str, dict[str, str]] = {
+    "fetch.reader": {"FetchReader.read": ".compat.replaced_read:with_released_keywords"},
+}
+"""Module -> method -> the `module:decorator` that gives the method its released signature."""

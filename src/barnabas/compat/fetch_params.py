@@ -18,8 +18,8 @@ _STATES: WeakKeyDictionary[object, dict[str, object]] = WeakKeyDictionary()
 def _wrap_reads() -> None:
     read_all, read_one, park = FetchReader.read, Partition.read, FetchService.park
 
-    def with_tries(self: FetchReader, params: Any, *arguments: Any, **keywords: Any) -> Any:
-        if keywords.get("is_first") and not keywords.get("attempt") and not self.withheld:
+    def with_tries(self: Any, params: Any, *arguments: Any, **keywords: Any) -> Any:
+        if keywords.get("is_first") and not (keywords.get("attempt") or params.attempt or self.withheld):
             attempt = keywords["attempt"] = self.first_attempt()
             attempt.deferrals_left -= params.cold_tries
             attempt.checked = params.checked

@@ -10,10 +10,10 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
-from barnabas.compat.aliases import COMPLETED, KEYWORDS, MEMBERS, MODULES, NAMES, PARAMETERS
+from barnabas.compat.aliases import COMPLETED, KEYWORDS, MEMBERS, MODULES, NAMES, PARAMETERS, WRAPPED
 
 _PACKAGE = "barnabas"
-_TABLES = MODULES, NAMES, MEMBERS, PARAMETERS, COMPLETED
+_TABLES = MODULES, NAMES, MEMBERS, PARAMETERS, COMPLETED, WRAPPED
 
 
 class AliasFinder:
@@ -73,6 +73,10 @@ class _AliasLoader:
         for owner, (target, names) in KEYWORDS.get(self._key, {}).items():
             holder = getattr(module, owner)
             holder.__init__ = _converting(target, set(names.split()), holder.__init__)
+        for path, target in WRAPPED.get(self._key, {}).items():
+            (owner, method), (source, wrapper) = path.split("."), target.split(":")
+            holder = getattr(module, owner)
+            setattr(holder, method, getattr(import_module(source, _PACKAGE), wrapper)(vars(holder)[method]))
         for path, (parameter, names, target) in COMPLETED.get(self._key, {}).items():
             owner, _, method = path.partition(".")
             holder = getattr(module, owner)

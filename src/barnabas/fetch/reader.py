@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import IsThrottled
 from barnabas.replica.fetch import (
     ClientMetadata,
@@ -23,6 +22,7 @@ from barnabas.replica.follower_state import FollowerState
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import state_error
+from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.replica.read_trace import ReadTrace
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA
 from barnabas.storage.remote_tier import REMOTE_SEGMENT
@@ -49,7 +49,6 @@ class FetchReader:
 
     Attributes:
         remote_wait_ms: `remote.fetch.max.wait.ms`; 0 without tiered storage.
-        withheld: the `attempt` and `trace` of the current call, if a replacement for `read` drops them.
     """
 
     __slots__ = (
@@ -63,7 +62,6 @@ class FetchReader:
         "_watermark_moved",
         "is_throttled",
         "remote_wait_ms",
-        "withheld",
     )
 
     def __init__(
@@ -88,7 +86,6 @@ class FetchReader:
         self._verifier = verifier
         self._of_damaged: FetchVerifier | None = None
         self.remote_wait_ms = 0
-        self.withheld: tuple[ReadAttempt | None, ReadTrace | None] | None = None
 
     @property
     def selects_replicas(self) -> bool:
@@ -112,25 +109,21 @@ class FetchReader:
         """Return the state of a read that raises ColdReadError instead of blocking, a few times."""
         return ReadAttempt(self._cold_tries_max)
 
-    def read(  # noqa: PLR0912 - one pass, without a call for each partition
+    def read(
         self,
         params: FetchParams,
         requests: Sequence[FetchPartition],
         *,
         is_first: bool,
-        attempt: ReadAttempt | None = None,
         counted: bool = True,
         records_bytes: int = 0,
-        trace: ReadTrace | None = None,
     ) -> tuple[list[FetchPartitionResult], int, FetchReason | None]:
         """Read the partitions in order (F6, F7).
 
         Args:
             is_first: False after a wakeup. Only a first read records a follower's progress.
-            attempt: whether it may wait for the disk. By default, a first read may not.
             counted: False keeps the read out of the metrics.
             records_bytes: the bytes already read for earlier partitions of this fetch.
-            trace: gets the steps for one of the partitions, for `explain fetch`.
 
         Returns:
             The results, the total bytes of records, and any reason besides bytes to respond at once (F15).
@@ -141,10 +134,8 @@ class FetchReader:
         results: list[FetchPartitionResult] = []
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
-        if attempt is None and self.withheld:
-            attempt, trace = self.withheld
-        attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
-        may_wait, by_name = attempt.may_wait, self._partitions.by_name
+        attempt = params.attempt or (self.first_attempt() if is_first else ReadAttempt())
+        may_wait, trace, by_name = attempt.may_wait, params.trace, self._partitions.by_name
         try:
             for request in requests:
                 own_trace = trace if trace and trace.request is request else None
@@ -185,21 +176,6 @@ class FetchReader:
             release_records(results)
             raise cold
         return results, records_bytes, urgent
-
-    _own_read = read
-    if TYPE_CHECKING:
-        current_read = read
-    else:
-
-        @property
-        def current_read(self):
-            """`read`, or a program's replacement for it, made to accept the keywords that `read` has now."""
-            read = self.read
-            if getattr(read, "__func__", None) is FetchReader._own_read:
-                return read
-            from barnabas.compat.replaced_read import with_current_keywords  # noqa: PLC0415
-
-            return with_current_keywords(self, read)
 
     def wait_for_downloads(self, params: FetchParams, results: Sequence[FetchPartitionResult]) -> None:
         """Make an empty fetch that needs remote data wait up to `remote.fetch.max.wait.ms`, as in Kafka."""

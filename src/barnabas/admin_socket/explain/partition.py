@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final
 from barnabas.admin_socket.explain.log import LogStep, log_steps
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import reason_to_respond, reason_to_respond_now
 from barnabas.replica.fetch import (
     CONSUMER_REPLICA_ID,
@@ -29,6 +28,7 @@ from barnabas.replica.fetch import (
     FetchReason,
     release_records,
 )
+from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.replica.read_trace import ReadTrace
 
 if TYPE_CHECKING:
@@ -111,9 +111,11 @@ def explain_fetch(
         attempt: lets the read raise ColdReadError. Without it, the read waits for the disk.
     """
     trace = ReadTrace(requests[focus])
-    results, records_bytes, notable = reader.current_read(
-        params, requests, attempt=attempt, is_first=False, counted=False, trace=trace
-    )
+    params.attempt, params.trace = attempt or ReadAttempt(), trace
+    try:
+        results, records_bytes, notable = reader.read(params, requests, is_first=False, counted=False)
+    finally:
+        params.attempt = params.trace = None
     try:
         result, records = results[focus], results[focus].records
         steps = [_lookup(partitions, trace, result), *_read_steps(trace, params, result, is_cut_off)]
