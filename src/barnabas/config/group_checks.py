@@ -1,19 +1,20 @@
-"""Validates a group's configs (resource type GROUP) against their types and the broker's limits.
+"""Checks a group's configs (resource type GROUP) against their types and the broker's limits.
 
 The limits are broker configs named after the group's: `consumer.session.timeout.ms` must be between
 `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`. If the limits are
-narrowed later, existing values are clamped to them (`GroupConfigs` in server/groups.py).
+narrowed later, existing values are clamped to them. A config may have one limit, both or none.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.config.definitions import BROKER, GROUP, BrokerConfigs, ConfigError
+from barnabas.config.settings import Settings
 
 _KINDS: Final = ("consumer", "share", "streams")
 _DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
@@ -80,11 +81,24 @@ def _check_session(kind: str, parsed: Mapping[str, Any], brokers: BrokerConfigs)
 
 def group_limits(name: str, brokers: BrokerConfigs) -> tuple[int | None, int | None]:
     """Return the broker's lowest and highest value for a group config; None where there is no limit."""
+    return _limits(name, lambda broker_name: brokers.value(broker_name)[0])
+
+
+def within_limits(name: str, text: str, settings: Settings) -> Any:
+    """Parse a stored group config, and clamp it to the limits, which may have changed since it was set."""
+    value: Any = GROUP.parse(name, text)
+    low, high = _limits(name, settings.value)
+    if low is not None:
+        value = max(value, low)
+    return value if high is None else min(value, high)
+
+
+def _limits(name: str, value_of: Callable[[str], object]) -> tuple[int | None, int | None]:
     kind, _, rest = name.partition(".")
     rest = rest.removeprefix("num.") if kind == "streams" else rest
     limits: list[int | None] = []
     for bound in ("min", "max"):
         broker_name = f"group.{kind}.{bound}.{rest}"
-        value = brokers.value(broker_name)[0] if broker_name in BROKER else None
+        value = value_of(broker_name) if broker_name in BROKER else None
         limits.append(value if isinstance(value, int) else None)
     return limits[0], limits[1]

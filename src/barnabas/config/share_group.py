@@ -6,6 +6,7 @@ from dataclasses import dataclass, fields
 from typing import Any
 
 from barnabas.config.definitions import BROKER, GROUP
+from barnabas.config.group_checks import within_limits
 from barnabas.config.settings import Settings
 
 _UNIT_MS = {"D": 86_400_000, "H": 3_600_000, "M": 60_000, "S": 1000}
@@ -51,11 +52,7 @@ def share_group_config(settings: Settings, overrides: Mapping[str, str]) -> Shar
     for field in fields(ShareGroupConfig):
         key = field.name.replace("_", ".")
         if f"share.{key}" in overrides:
-            value: Any = GROUP.parse(f"share.{key}", overrides[f"share.{key}"])
-            if f"group.share.min.{key}" in BROKER:
-                low, high = (settings.integer(f"group.share.{bound}.{key}") for bound in ("min", "max"))
-                value = min(max(value, low), high)
-            values[field.name] = value
+            values[field.name] = within_limits(f"share.{key}", overrides[f"share.{key}"], settings)
         elif f"group.share.{key}" in BROKER:
             values[field.name] = settings.value(f"group.share.{key}")
     return ShareGroupConfig(**values, is_strict=settings.is_strict)

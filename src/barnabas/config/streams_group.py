@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any
 
-from barnabas.config.definitions import BROKER, GROUP
+from barnabas.config.group_checks import within_limits
 from barnabas.config.settings import IN_MEMORY_PLUGIN, Settings
 
 
@@ -36,11 +36,8 @@ def streams_group_config(settings: Settings, overrides: Mapping[str, str]) -> St
         if field.name in values:
             continue
         key = field.name.replace("_", ".")
-        value: Any = settings.value(f"group.streams.{key}")
         if f"streams.{key}" in overrides:
-            value = GROUP.parse(f"streams.{key}", overrides[f"streams.{key}"])
-            for bound, clamp in (("min", max), ("max", min)):
-                if (limit := f"group.streams.{bound}.{key.removeprefix('num.')}") in BROKER:
-                    value = clamp(value, settings.integer(limit))
-        values[field.name] = value
+            values[field.name] = within_limits(f"streams.{key}", overrides[f"streams.{key}"], settings)
+        else:
+            values[field.name] = settings.value(f"group.streams.{key}")
     return StreamsGroupConfig(**values)

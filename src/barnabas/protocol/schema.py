@@ -11,8 +11,8 @@ A line holds the name, the type and the versions of the field, then what departs
 `nullable=` versions, `tag=` number (with `tagged=` versions when not all), `default=`, `flexible=none`
 for the one string that is never compact, `ignorable` (dropped silently by versions that lack it) and
 `key` (the field identifies its struct among its siblings). Deeper lines are the fields of the struct a
-line names; `struct` lines define those that several fields share. `catalogue/index.txt` repeats each
-block's first line under the name of its file, so that one message loads without reading the rest.
+line names; `struct` lines define those that several fields share. `catalogue/index.txt` is generated. It
+repeats each block's first line under the name of its file, so that one message loads without the rest.
 
 Text instead of Python dataclasses or JSON: a person compares a block with a specification at a glance,
 a diff shows one field per line, and reading one block costs well under a millisecond.

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.timeline import Timeline
-from barnabas.config.definitions import GROUP
+from barnabas.config.group_checks import within_limits
 from barnabas.config.settings import Settings
 from barnabas.config.share_group import share_group_config
 from barnabas.config.streams_group import streams_group_config
@@ -124,7 +124,7 @@ class GroupConfigs:
         if known is None:
             settings = self._settings()
             changes: dict[str, Any] = {
-                _GROUP_FIELDS[name]: _within_limits(name, text, settings)
+                _GROUP_FIELDS[name]: within_limits(name, text, settings)
                 for name, text in overrides.items()
                 if name in _GROUP_FIELDS
             }
@@ -137,12 +137,3 @@ class GroupConfigs:
         if delta.configs_changed:
             self._broker = group_config(self._settings())
             self._of_group.clear()
-
-
-def _within_limits(name: str, text: str, settings: Settings) -> int:
-    """Parse a group config and clamp it to the broker's limits, which may have changed since it was set."""
-    kind, _, rest = name.partition(".")
-    value = GROUP.parse(name, text)
-    assert isinstance(value, int)
-    low, high = (settings.integer(f"group.{kind}.{bound}.{rest}") for bound in ("min", "max"))
-    return min(max(value, low), high)

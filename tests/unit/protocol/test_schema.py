@@ -2,6 +2,8 @@
 
 import collections
 import keyword
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -63,6 +65,8 @@ def test_fields_of_a_shared_struct_type_refer_to_the_same_struct_object() -> Non
 
 
 def test_the_index_matches_the_catalogue_files() -> None:
+    command = [sys.executable, "-m", "tools.generate.catalogue_index", "--check"]
+    subprocess.run(command, cwd=Path(__file__).parents[3], check=True)
     heads = schema.index()
     files = {path.stem for path in Path(schema.CATALOGUE).glob("*.txt")} - {"index"}
     assert files == {head.file for head in heads.values()}

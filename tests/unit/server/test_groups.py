@@ -1,10 +1,12 @@
 """A group's configuration: the broker's defaults with the group's overrides."""
 
+import pytest
+
 from barnabas.config.settings import load_settings
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
-from barnabas.server.groups import GroupConfigs
+from barnabas.server.groups import _GROUP_FIELDS, GroupConfigs
 
 GROUP = 32
 
@@ -41,3 +43,30 @@ def test_existing_overrides_are_clamped_to_the_brokers_limits() -> None:
     set_config(image, configs, "consumer.heartbeat.interval.ms", "1000")
     assert configs.of("g").consumer_session_timeout_ms == 47000
     assert configs.of("g").consumer_heartbeat_interval_ms == 5000
+
+
+def test_a_consumer_config_needs_no_limits_and_no_number(monkeypatch) -> None:
+    monkeypatch.setitem(_GROUP_FIELDS, "consumer.assignor.offload.enable", "group_consumer_migration_policy")
+    image = MetadataImage()
+    configs = GroupConfigs(load_settings, image)
+    set_config(image, configs, "consumer.assignor.offload.enable", "false")
+    assert configs.of("g").group_consumer_migration_policy is False
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "expected"),
+    [
+        ("share.delivery.count.limit", "25", 10),
+        ("share.record.lock.duration.ms", "1000", 15000),
+        ("share.auto.offset.reset", "earliest", "earliest"),
+        ("streams.num.standby.replicas", "9", 2),
+        ("streams.task.offset.interval.ms", "1", 15000),
+        ("streams.initial.rebalance.delay.ms", "999999", 999999),
+    ],
+)
+def test_each_kind_of_group_is_clamped_to_the_limits_that_it_has(name, text, expected) -> None:
+    image = MetadataImage()
+    configs = GroupConfigs(load_settings, image)
+    set_config(image, configs, name, text)
+    kind, _, key = name.partition(".")
+    assert getattr(getattr(configs.of("g"), kind), key.replace(".", "_")) == expected
