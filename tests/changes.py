@@ -1,10 +1,10 @@
 """Chooses the tests for `./dev test --changed`, from the mirrored layout and the imports.
 
 Nearly every test reaches nearly every module through the broker, so following all imports would choose all
-tests. A source file therefore gets its mirrored unit tests, and the differential test if the C extension
-repeats its work. Its related tests, for a longer run, are also its package's suite, its nearest importers
-among the tests, and the tests that notice its mutations. Shared test code gets every test that reaches it,
-and any other file the tests that name it.
+tests. A source file therefore gets its package's own tests, and the differential test if the C extension
+repeats its work. Its related tests, for a longer run, are also its nearest importers among the tests, and
+the tests that notice its mutations. Shared test code gets every test that reaches it, and any other file the
+tests that name it.
 """
 
 import re
@@ -21,6 +21,14 @@ _HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
 _SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
 _REPEATED_IN_C = ("config", "coordinator", "fetch", "handlers", "native", "protocol", "replica", "storage")
 _BOUNDARY_TESTS = ("test_boundary.py", "test_broker_settings.py", "test_catalogue.py", "test_differential.py")
+_TESTS_OF_PACKAGE = {
+    "admin_socket": ("server/test_explain.py", "unit/*/test_explain*.py", "unit/handlers/test_local_*.py"),
+    "image": ("server/test_image_programs.py",),
+    "launcher": ("cluster/test_cluster_up.py",),
+    "native": ("fast_path/*.py",),
+    "quotas": ("security/test_quotas.py",),
+}
+"""The tests of the packages that have no folder of their name in tests/ or tests/unit/."""
 
 
 class NoCheckoutError(Exception):
@@ -57,8 +65,9 @@ class Checkout:
         """Return the few tests that are worth running after each edit."""
         if not changed.is_relative_to(self._package):
             return self.tests_for(changed)
-        found = {path for path in self._mirrored(changed) if path.is_relative_to(self._tests / "unit")}
-        found = found or self._nearest_tests(changed)
+        found = self._mirrored(changed)
+        if not any(path.is_relative_to(self._tests / "unit" / self._package_of(changed)) for path in found):
+            found |= self._nearest_tests(changed)
         if self._package_of(changed) in _REPEATED_IN_C:
             found |= self._only_tests(self._tests / "fast_path" / name for name in _BOUNDARY_TESTS)
         return found
@@ -105,7 +114,9 @@ class Checkout:
         parts = source.parent.relative_to(self._package).parts
         folders = [self._tests.joinpath("unit", *parts[:length]) for length in range(len(parts), 0, -1)]
         chosen = [folder for folder in folders if folder.is_dir()][:1] + [self._tests / one for one in parts]
-        return {path for path in self._only_tests(self._texts) if path.parent in chosen}
+        patterns = _TESTS_OF_PACKAGE.get(self._package_of(source), ())
+        tests = self._only_tests(self._texts)
+        return {path for path in tests if path.parent in chosen or any(map(path.match, patterns))}
 
     def _tests_of_rules(self, source: Path) -> set[Path]:
         found = set()

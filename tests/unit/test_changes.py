@@ -11,7 +11,7 @@ import barnabas
 from harness.rules import Break, Rule
 from tests import run
 from tests.areas import AREAS, AREAS_OF_PACKAGE
-from tests.changes import Checkout
+from tests.changes import _TESTS_OF_PACKAGE, Checkout
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
 
@@ -139,3 +139,21 @@ def test_a_source_that_a_conftest_imports_chooses_its_suite(root):
     (root / "tests/server/conftest.py").write_text("from barnabas.base import ids")
     found = Checkout(root).tests_for(root / "src/barnabas/base/ids.py")
     assert root / "tests/server/test_indirect.py" in found
+
+
+@pytest.mark.extended
+def test_each_packages_files_choose_that_packages_own_tests():
+    project = Path(__file__).parents[2]
+    checkout, tests = Checkout(project), project / "tests"
+    for folder in sorted({path.parent for path in (project / "src/barnabas").glob("*/**/*.py")}):
+        package = folder.relative_to(project / "src/barnabas").parts[0]
+        own = set((tests / package).glob("test_*.py"))
+        for pattern in _TESTS_OF_PACKAGE.get(package, ()):
+            matches = {path for path in tests.glob(pattern) if path.name.startswith("test_")}
+            assert matches, pattern
+            own |= matches
+        chosen = checkout.closest_tests(max(folder.glob("*.py")))
+        has_unit_tests = any(path.is_relative_to(tests / "unit" / package) for path in chosen)
+        assert own <= chosen, folder
+        assert has_unit_tests == (tests / "unit" / package).is_dir(), folder
+        assert own or has_unit_tests or package == "base", f"list the tests of {package} in tests/changes.py"

@@ -15,9 +15,9 @@ NAMES = [
     *(f"F{number}" for number in range(1, 48)),
     *(f"P{number}" for number in range(1, 6)), "E1", "E2", "E3",
     *re.findall(r"(?m)^\| (R\d+) \|", (ROOT / "docs/internals/replication.md").read_text()),
-    *(f"{area}{number + 1}" for area, count in (("T", 6), ("S", 6), ("A", 3)) for number in range(count)),
+    *(f"{area}{number + 1}" for area, count in (("T", 6), ("S", 6), ("A", 4)) for number in range(count)),
     *(f"{area}{number + 1}" for area, count in (("D", 18), ("L", 4)) for number in range(count)),
-    "N1", "N2", "N3",
+    "N1", "N2", "N3", "G1",
 ]  # fmt: skip
 
 

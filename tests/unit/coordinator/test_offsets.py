@@ -407,6 +407,16 @@ def test_an_offset_with_an_open_transaction_does_not_expire() -> None:
     assert fetched(groups) == {0: 1}
 
 
+def test_a_group_whose_only_offset_is_in_an_open_transaction_does_not_expire() -> None:
+    groups = Groups()
+    txn_commit(groups, 5)
+    pass_days(groups, 1)
+    assert G in groups.shard(G).groups
+    end(groups)
+    groups.restart()
+    assert fetched(groups, stable=True) == {0: 5}
+
+
 def test_offset_expiration_resumes_after_a_restart() -> None:
     groups = Groups()
     commit(groups, {0: 1})
