@@ -160,6 +160,8 @@ def test_the_examples_of_the_manual_run(tmp_path):
     for page in (ROOT / "README.md", *ROOT.glob("docs/guides/testing*.md")):
         if page.stem in ("testing-exploration", "testing-databases"):
             continue  # they need a service, and run in tests/bugs
+        if page.stem == "testing-faults":
+            continue  # test_fault_recipes.py checks that its blocks are the tests of an example
         blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
         (tmp_path / f"test_{page.stem.replace('-', '_')}.py").write_text("\n".join(blocks))
     done = run_pytest(tmp_path)
