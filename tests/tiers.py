@@ -7,6 +7,9 @@ The quick tier needs only Python and little CPU time. The mark closest to a test
 - `extended`, `java` and `interop` take it out of the quick tier.
 - `quick` keeps it there: all of its cases, `cases` of them, or those with an id `matching` a regex.
 
+Use `cases` only where the cases repeat one check, as seeds do, or cost too much for the quick tier: a cheap
+case that checks a behaviour of its own, above all a refusal, stays quick.
+
 `repeats(cases=n)` says that a test's cases repeat one check, as seeds do. A run of whole tiers has only its
 quick cases and `n` others. All of them run with a path, with `--slow`, and in the file's area.
 """

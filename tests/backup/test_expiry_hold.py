@@ -121,7 +121,6 @@ def test_a_purge_and_the_deletion_of_a_topic_still_work(world):
     assert (world.offset("orders", -2), "table" in str(world.services(1).timeline.hold)) == (5, False)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("name", "expected"),
     [

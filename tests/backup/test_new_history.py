@@ -320,7 +320,6 @@ def test_a_later_startup_changes_nothing_but_new_partitions_begin_in_the_new_his
     assert (node.idle.add(0), node.idle.produce(9, 0)) == ([0], [0])
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("now_s", [BACKUP_S + 1, BACKUP_S + DAY_S, BACKUP_S - DAY_S, 0])
 def test_a_second_restore_of_a_backup_moves_past_the_first_also_if_the_clock_is_behind(node, now_s):
     node.restore(now_s)

@@ -126,7 +126,6 @@ def test_mistakes_are_refused_and_change_nothing(backup, data, tmp_path):
             put(data, tmp_path / "new")
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("name", ["empty-0", "t-0", "__cluster_metadata-0", f"t-0/{2:020d}.log"])
 def test_a_backup_that_has_lost_a_part_is_noticed_and_not_restored(backup, data, tmp_path, name):
     (backup / name).rename(tmp_path / "lost")

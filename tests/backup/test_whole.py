@@ -64,7 +64,6 @@ def assert_refused(backup, data):
     assert contents(data) == before
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_backup_that_has_lost_records_is_noticed_and_replaces_nothing(backup, data, fault):
     FAULTS[fault](backup)

@@ -67,7 +67,6 @@ def test_r30_a_new_connection_is_checked_although_the_metadata_comes_from_that_a
     stage.run_until(lambda: TOPIC not in stage.image.topics)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("claims_to_lead", [False, True])
 def test_r30_a_deposed_controller_gets_no_heartbeat_while_the_new_one_pauses(stage, claims_to_lead):
     with stage.holding(target=DEPOSED, api_key=ApiKey.FETCH):
@@ -100,7 +99,6 @@ def test_r30_a_newer_epoch_ends_the_connections_to_a_deposed_controller_at_the_s
         assert not stage.image.brokers[1].fenced
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("wrong_port", [STRANGER, 11], ids=["controller", "broker"])
 def test_a_broker_starts_although_its_first_address_belongs_to_another_cluster(stage, wrong_port):
     start_other_cluster(stage)
@@ -150,7 +148,6 @@ def quorum_of(stage, node_id):
     return stage.services(node_id).replication.controller.quorum
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("outdated", "stopped"), [(1, []), (2, [1])])
 def test_r30_only_a_majority_in_an_older_epoch_stops_a_broker(stage, outdated, stopped):
     stage.depose_controller(claims_to_lead=True)

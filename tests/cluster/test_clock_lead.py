@@ -121,7 +121,6 @@ def test_a_controller_whose_clock_is_behind_delays_retention_only_once():
         assert not world.has_record()
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("controller_error_ms", [0, -30_000, DAY_MS])
 def test_downtime_in_an_idle_cluster_is_no_lead(caplog, controller_error_ms):
     with World({CONTROLLER: controller_error_ms}) as world:
@@ -130,7 +129,6 @@ def test_downtime_in_an_idle_cluster_is_no_lead(caplog, controller_error_ms):
     assert WARNING not in caplog.text
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("api_key", [1, 62], ids=["replay", "registration"])
 def test_a_slow_startup_is_no_lead(caplog, api_key):
     with World() as world:

@@ -81,7 +81,6 @@ def test_no_marker_is_written_for_an_unreplicated_decision(stage):
     stage.run_until(lambda: stage.fetch(1, isolation_level=1).last_stable_offset == 2)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("commits", [True, False])
 def test_a_new_coordinator_ends_a_transaction_without_a_client_request(stage, commits):
     ids = begin(stage, timeout_ms=3000)

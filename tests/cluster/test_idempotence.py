@@ -33,7 +33,6 @@ def retried(stage, node_id, pipelined):
     return [(found.error_code, found.base_offset) for found in (stage.result(node_id, r) for r in pipelined)]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_five_batches_are_deduplicated_after_a_restart(how):
     with Stage() as stage:
@@ -67,7 +66,6 @@ def test_five_batches_are_deduplicated_by_a_replica_that_has_truncated():
         assert stage.values(1) == VALUES[:5]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("producer_id", "appended"), [(7, 1), (-1, 8)], ids=["idempotent", "not idempotent"])
 @pytest.mark.parametrize("fast_path", [True, False])
 def test_on_a_replicated_partition_only_requests_without_a_producer_id_overlap(
@@ -116,7 +114,6 @@ def test_no_broker_registers_the_feature_that_lets_a_leader_of_release_0_4_overl
         ] * 3
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("kind", [JavaProducer, LibrdkafkaProducer])
 def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
     with Stage() as stage, ExitStack() as hanging:
@@ -142,7 +139,6 @@ def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
         assert producer.overtaken == []
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_retries_older_than_five_batches_are_out_of_order_across_leader_restarts(how):
     with Stage() as stage:

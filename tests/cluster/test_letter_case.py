@@ -85,7 +85,6 @@ def test_a_deleted_topics_name_is_free_in_any_case(is_down):
         assert values_of(stage.log_bytes(1, "Orders")) == [b"new"]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_down", [False, True])
 def test_the_second_topic_comes_online_when_the_first_is_deleted(is_down):
     with stage_with(1) as stage:

@@ -94,7 +94,6 @@ LOSSES = {
 }
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("mistake", LOSSES)
 def test_r22_the_last_leader_does_not_join_without_its_data(stage, mistake):
     crash_all(stage)
@@ -316,7 +315,6 @@ def test_r21_a_topic_that_allows_unclean_elections_discards_records_that_the_lea
     assert stage.values(2) == [b"a"]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("mistake", ["reset", "restored", "restored and overtaken", "reset and snapshot"])
 def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
     old = stage.backup(CONTROLLER) if "restored" in mistake else MemoryDisk(stage.clock)
@@ -342,7 +340,6 @@ def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
     assert_nothing_is_lost(stage)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("restarts", [True, False])
 def test_r22_restored_controllers_that_lack_a_registration_or_a_record_are_refused(stage, restarts):
     """Each case leaves one sign: a snapshot hides the missing record; without a restart, epochs agree."""
@@ -403,7 +400,6 @@ def test_a_broker_that_learns_of_a_topic_deletion_from_a_snapshot_keeps_the_log_
     assert suffixes == [["delete"], ["stray"]]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_topic_id", [True, False], ids=["now", "as an earlier release left it"])
 def test_a_recreated_topic_does_not_reuse_the_old_topics_empty_log_with_a_nonzero_start(stage, has_topic_id):
     stage.ask(1, requests.delete_records(TOPIC, 2))

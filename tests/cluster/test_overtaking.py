@@ -114,7 +114,6 @@ def test_r29_the_halves_of_an_oversized_batch_come_first(stage):
     assert producer.send(2, 0, 1, 2) == [HELD, E.NONE, E.NONE, E.NONE]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("was_refused_before", [False, True])
 def test_r29_after_a_transactions_oversized_batch_the_error_is_kafkas(stage, was_refused_before):
     stage.ask(1, requests.find_coordinator("x", 1)), stage.run_for(500)
@@ -137,7 +136,6 @@ def test_r29_a_permanent_error_releases_only_its_own_successor(stage):
     assert producer.send(2, 1, 2) == [HELD, E.NONE, E.NONE]
 
 
-@pytest.mark.quick(cases=1)
 def test_r29_refusals_end_with_their_connection_whose_late_batch_still_does_not_overtake(stage):
     producer, appends, outcomes = Producer(stage), stage.brokers[1].services.replicas.appends, []
     with not_leading(stage):
@@ -172,7 +170,6 @@ def test_r29_other_producers_epochs_and_connections_are_not_held(stage):
     assert producers[2].send(1) == [E.NONE]
 
 
-@pytest.mark.quick(cases=1)
 def test_r29_a_producer_goes_on_after_its_state_expired_or_its_topic_was_created_again(stage):
     producer = Producer(stage)
     with not_leading(stage):

@@ -155,7 +155,6 @@ def test_r21_automatically_reelecting_the_last_leader_is_no_consent_to_lose_reco
     assert (stage.state.isr, stage.values(2), stage.values(3)) == ((1,), [b"a", b"b"], [b"a", b"b"])
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_still_allowed", [True, False])
 def test_r21_followers_truncate_after_an_automatic_unclean_election_and_a_snapshot(stage, is_still_allowed):
     restart_controller(stage, **ALLOW_UNCLEAN)
@@ -230,7 +229,6 @@ def test_r21_a_reassignment_that_replaces_the_leader_is_no_consent(stage):
     assert (stage.state.isr, stage.values(2), stage.values(3)) == ((4,), [b"a"], [b"a"])
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_r21_used_consent_does_not_return_when_the_metadata_is_replayed(stage, is_stored, monkeypatch):
     if not is_stored:
@@ -265,7 +263,6 @@ def test_r21_a_follower_whose_records_have_expired_needs_no_consent(stage):
     assert stage.produce(b"next") == E.NONE
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("value", ["", "yes", "epoch=-1 offset=0 replicas=2,3", f"epoch={'9' * 5000}"])
 def test_r21_a_malformed_consent_allows_nothing(stage, value):
     lose_power(stage)
@@ -480,7 +477,6 @@ def test_a_command_that_gives_up_leaves_the_partition_writable(stage):
     assert (stage.values(3), list(stored_decisions(stage.image))) == ([b"a", b"b", b"c"], [])
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [((), "start broker 3"), (("--without", "3", "--keep", "9"), "broker 9 has no log")],

@@ -64,7 +64,6 @@ def test_r1_a_broker_stays_fenced_until_its_logs_are_loaded(stage, monkeypatch):
     assert fenced == [True]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("second", ["clean", "unclean", "left out"])
 def test_r1_a_shutdown_is_clean_only_if_it_was_in_every_directory(stage, monkeypatch, second):
     stage.stop(3)
@@ -91,7 +90,6 @@ def test_r2_a_follower_that_is_always_one_batch_behind_stays_in_sync(stage):
     assert stage.state.partition_epoch == 0
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("obstacle", [None, "below the HW", "before the epoch", "shutting down"])
 def test_r3_a_follower_below_the_hw_or_epoch_start_or_shutting_down_cannot_join_the_isr(outsider, obstacle):
     leader, brokers = outsider.replica(1), outsider.services(1).image.brokers
@@ -139,7 +137,6 @@ def test_r6_r9_a_new_epoch_of_the_same_leader_fails_no_waiting_request_and_repli
     assert stage.produce(b"c") == E.NONE
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("leaders", "error"),
     [

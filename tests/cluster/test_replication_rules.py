@@ -185,7 +185,6 @@ def test_r17_a_purge_succeeds_after_a_follower_has_raised_its_own_log_start(stag
     assert (deleted.error_code, deleted.low_watermark) == (0, 3)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("start", [3, 4, 6])
 def test_r12_r17_a_follower_behind_the_log_start_restarts_there_kafka_9491(stage, start):
     stage.stop(3)

@@ -130,7 +130,6 @@ def test_a_coordinators_log_is_not_rolled_early_until_the_isr_is_full_again(worl
     world.run_until(lambda: all(world.offsets_log(one).size < 10_000 for one in (1, 2, 3)), every_ms=100)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_compacted", [True, False])
 def test_a_group_that_was_deleted_and_created_again_gives_no_partition_to_two_members(world, is_compacted):
     clients = Clients(world.call, world.topic_id)

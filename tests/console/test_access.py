@@ -54,7 +54,6 @@ def logged_in(address, user, password=security.PASSWORD, **form):
     return visitor
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("path", sorted(PAGES.keys() - {"/login", "/logout"}))
 def test_every_page_needs_a_login(broker, path):
     visitor = Visitor(broker.url)
@@ -63,7 +62,6 @@ def test_every_page_needs_a_login(broker, path):
         assert visitor.headers["Location"].startswith("/login")
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("user", "path", "form", "status"),
     [
@@ -207,7 +205,6 @@ def test_a_tls_test_brokers_console_still_works_after_a_kill_and_restart():
         wait_until(lambda: re.search(r"TLS </td>\s*<td[^>]*>76 B", visitor("/fetches")[1]), "a sample")
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("path", ["/", "/transactions"])
 def test_a_page_gives_no_clean_verdict_on_what_the_user_cannot_see(broker, path):
     clean = "No problems found" if path == "/" else "No transaction is holding back"

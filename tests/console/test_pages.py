@@ -359,7 +359,6 @@ def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records
         wait_until(lambda: get("/records?topic=t")[1].count("<pre>v") == 3, "all records", 60)
 
 
-@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize(
     ("path", "form", "status", "message"),
     [

@@ -116,7 +116,6 @@ def test_r26_a_segment_that_is_removed_on_every_machine_fails_no_disk(suffix):
         assert stage.stop(1)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("limit", ["retention.ms", "retention.bytes"])
 def test_retention_passes_a_removed_segment(limit):
     with filled(
@@ -198,7 +197,6 @@ def test_r26_a_leftover_does_not_pass_deleted_segments_off_as_expired(leftover_o
 # Dropped ranges
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("end", [13, 14])
 def test_r10_a_follower_that_ends_within_a_dropped_range_keeps_its_part_and_gets_in_sync(
     end, tmp_path, caplog

@@ -31,7 +31,6 @@ from tests.damage.replicas import (
 )
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
 def test_r26_a_corrupt_batch_is_replaced_while_its_replica_stays_in_sync(victim, caplog):
     with filled() as stage:
@@ -61,7 +60,6 @@ def test_r26_a_flipped_bit_needs_no_other_replica():
         assert consume(stage) == (VALUES, E.NONE)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("failures", [1, 1000], ids=["once", "until it is written"])
 def test_r26_a_failed_read_is_repeated_and_costs_at_most_its_range(failures):
     with filled() as stage:
@@ -138,7 +136,6 @@ def test_r26_a_replica_that_lost_a_segment_fills_in_the_leaders_corrupt_batch():
         wait_until_healed(stage)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 8), (9, 16), (3, 4)])
 def test_r27_a_shifted_batch_of_the_leader_replaces_no_good_one(offset, bit):
     with filled((1, 2)) as stage:
@@ -190,7 +187,6 @@ def test_r26_a_range_that_nobody_has_keeps_no_replica_offline_after_a_restart(ca
         assert stage.produce(b"more", to=stage.state.leader) == E.NONE
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_open", [False, True])
 def test_r26_corruption_before_the_log_start_offset_needs_no_source(is_open):
     with filled() as stage:
@@ -218,7 +214,6 @@ def test_r26_a_damaged_replica_whose_range_the_leader_has_deleted_is_told_to_cop
         wait_until_healed(stage, VALUES[20:])
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("others", [(2, 3), (2,)], ids=["enough others", "one other"])
 def test_r26_a_leader_that_cannot_write_its_repair_hands_over_unless_writes_would_stop(others):
     with filled() as stage:
@@ -260,7 +255,6 @@ def test_r26_the_only_eligible_replica_is_repaired_from_the_others_and_leads(kno
         wait_until_healed(stage)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("restarts", [False, True])
 def test_r26_a_replica_that_lost_its_end_is_not_elected_before_it_is_repaired(restarts):
     with filled((1, 2)) as stage:
@@ -518,7 +512,6 @@ def test_r26_a_damaged_log_of_a_deleted_topic_is_reported_once(caplog):
 # Removed segments
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_known", [True, False])
 def test_r26_a_replica_is_not_closed_for_a_removed_segment_if_it_could_not_open_again(is_known):
     with filled((1, 2), min_insync_replicas=1) as stage:
@@ -614,7 +607,6 @@ def test_r26_records_that_are_put_back_are_quarantined_again_if_the_leader_lacks
         assert VALUES[20:] in [values_of(one) for one in kept(stage, 2)]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("restarts", [False, True])
 def test_r26_an_unfinished_copy_is_not_elected_before_it_has_caught_up(restarts):
     with filled() as stage:
@@ -632,7 +624,6 @@ def test_r26_an_unfinished_copy_is_not_elected_before_it_has_caught_up(restarts)
         wait_until_healed(stage)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_r26_an_unfinished_copy_of_an_unprovable_range_comes_back_whole(has_leader):
     with compacted() as stage:

@@ -22,7 +22,6 @@ from tests.damage.files_on_disk import (
 )
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("end", "zeroed"), [(50, None), (130, 100)], ids=["the last", "and a later batch"])
 def test_an_aborted_transaction_stays_hidden_if_the_segment_with_its_marker_is_gone(tmp_path, end, zeroed):
     data = tmp_path / "data"
@@ -38,7 +37,6 @@ def test_an_aborted_transaction_stays_hidden_if_the_segment_with_its_marker_is_g
     assert [offset for offset in served(data) if offset < 40] == list(range(20))
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_first_committed", [True, False])
 def test_two_lost_markers_of_one_producer_keep_their_outcomes(tmp_path, is_first_committed):
     data = tmp_path / "data"

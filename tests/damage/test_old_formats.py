@@ -80,7 +80,6 @@ def test_corruption_just_before_old_messages_does_not_take_them_along(data):
     assert segment(data, 30).read_bytes() == content
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("start", [10, 20])
 def test_old_messages_below_the_log_start_offset_stop_nothing(data, start):
     purge(data, start)

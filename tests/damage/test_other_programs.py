@@ -91,7 +91,6 @@ def test_keys_that_apache_kafka_has_compacted_away_are_not_missed_and_do_not_ret
     assert not [offset for offset in range(30, 60) if has_value(data, offset)]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_offline", [False, True])
 def test_notes_prove_nothing_after_another_broker_has_run(data, caplog, is_offline):
     run_as_another_broker(data)
@@ -104,7 +103,6 @@ def test_notes_prove_nothing_after_another_broker_has_run(data, caplog, is_offli
     assert not has_value(data, 30)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("accident", ["two starts fail early", "the lock file is deleted"])
 def test_notes_still_count_if_only_barnabas_has_run(data, caplog, accident):
     move_segments(data / "orders-0", data.parent / "away", 30)

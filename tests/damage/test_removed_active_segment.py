@@ -54,7 +54,6 @@ def standalone():
     return machine, manager, log, whole
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("repairs", ["true", "false"])
 def test_r26_the_only_copy_is_written_back_without_waiting_for_the_scrub(repairs, caplog):
     with filled((1,), log_repair_enable=repairs) as stage:
@@ -118,7 +117,6 @@ def test_its_indexes_come_back_too_so_aborted_records_stay_hidden(tmp_path):
         assert "no damage found" in doctor(stage, tmp_path, "lossless")[1]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("failing", ["create", "write", "sync", "rename"])
 def test_r26_writes_are_refused_while_the_copy_fails_and_no_advice_stops_the_broker(failing, caplog):
     with filled((1,)) as stage:
@@ -279,7 +277,6 @@ def test_a_copy_is_not_installed_if_the_file_was_back_for_an_append():
     assert len(content(machine)) == log.size > len(whole)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_open", [True, False])
 def test_r26_a_leader_that_can_store_no_write_hands_over_even_at_min_insync_replicas(is_open):
     with filled((1, 2)) as stage:

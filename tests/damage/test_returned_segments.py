@@ -102,7 +102,6 @@ def test_a_segment_that_does_not_reach_the_log_is_quarantined(data, away, fault,
     assert "1 segments were put before its log start offset" in caplog.text
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_crashed", [False, True])
 def test_purged_segments_that_are_put_back_are_quarantined_with_a_warning(
     data, original, has_crashed, caplog

@@ -7,7 +7,6 @@ from tests.damage.replicas import corrupt, damaged, filled, remove_segment, scru
 TOTAL_BYTES, FULL_BYTES = 1 << 40, 8 << 20
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("fault", ["first segment", "middle segment", "bytes"])
 def test_r26_a_repair_waits_only_for_the_room_that_it_needs(fault):
     with filled() as stage:

@@ -121,7 +121,6 @@ def test_no_fault_in_one_file_of_a_standalone_broker_goes_wrong(case, tmp_path, 
     record_property("outcome", run_case(case, tmp_path, caplog))
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("lost", ["the marker", "its segment"])
 def test_dropping_an_abort_marker_shows_no_aborted_record(lost, tmp_path):
     with Standalone() as world:

@@ -39,7 +39,6 @@ def statuses(load, from_s):
     return {f"{verdict.status} {verdict.cause}" for verdict in found if verdict}
 
 
-@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
     ("load", "from_s"),
     [

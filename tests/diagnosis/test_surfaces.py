@@ -65,7 +65,6 @@ def test_the_command_the_report_and_a_timeout_give_the_same_diagnosis(broker):
             assert "never commits" in text
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("topic", "text"),
     [("orders", "began at the end of orders-0, at offset 3"), ("ordres", "Did you mean orders?")],

@@ -197,7 +197,6 @@ CASES = {
 }
 
 
-@pytest.mark.quick(cases=15)
 @pytest.mark.parametrize("name", CASES)
 def test_a_situation_gets_its_verdict(name):
     given, expected = CASES[name]

@@ -40,7 +40,6 @@ def test_slots_toml_lists_exactly_the_names_that_the_c_code_uses(kind):
     assert {name for used in CLASSES.values() for name in used.get(kind, ())} == in_c
 
 
-@pytest.mark.quick(cases=16)
 @pytest.mark.parametrize("path", CLASSES)
 def test_each_class_has_the_members_that_slots_toml_lists(path):
     module, _, name = path.rpartition(".")

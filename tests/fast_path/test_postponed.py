@@ -92,7 +92,6 @@ def responses_and_files(event, *, is_postponed):
         return client.responses, broker.files()
 
 
-@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("event", MEANWHILE)
 def test_a_postponed_request_has_the_result_of_one_that_arrives_when_the_worker_ends(event):
     responses, files = responses_and_files(event, is_postponed=True)
@@ -100,7 +99,6 @@ def test_a_postponed_request_has_the_result_of_one_that_arrives_when_the_worker_
     assert len(responses) == 1
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("acks", [1, 0])
 def test_pipelined_requests_keep_their_order_and_survive_the_end_of_their_stream(tmp_path, acks):
     chance, values = random.Random(1), [b"small", LARGE]

@@ -24,7 +24,6 @@ def of_api(api: str) -> list[Exchange]:
     return [exchange for exchange in EXCHANGES if exchange.api == api]
 
 
-@pytest.mark.quick(cases=11)
 @pytest.mark.parametrize("api", APIS)
 def test_captured_requests_decode_and_encode_to_the_same_bytes(api: str) -> None:
     for exchange in of_api(api):
@@ -32,7 +31,6 @@ def test_captured_requests_decode_and_encode_to_the_same_bytes(api: str) -> None
             check_request(exchange)
 
 
-@pytest.mark.quick(cases=11)
 @pytest.mark.parametrize("api", APIS)
 def test_captured_responses_decode_and_encode_to_the_same_bytes(api: str) -> None:
     for exchange in of_api(api):

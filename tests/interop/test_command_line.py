@@ -219,7 +219,7 @@ def test_produce_and_consume_continue_across_a_broker_restart(tmp_path: Path) ->
         assert (producer.returncode, consumer.returncode) == (0, 0)
 
 
-@pytest.mark.quick(cases=4)
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("options", "stdin", "stored", "code", "message"),
     [

@@ -141,7 +141,6 @@ def test_the_loop_serves_others_and_leaves_the_connection_to_the_thread(server, 
         assert [client.receive(), client.receive()] == [CONTENT, b"small"]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("how", ["close", "shutdown deadline", "reset", "truncation"])
 def test_a_connection_that_ends_keeps_its_socket_and_file_until_the_thread_is_done(server, gate, how):
     with server.connect() as client:

@@ -231,7 +231,6 @@ def gone_at_once(listener: Listener, certificates: Certificates) -> None:
     Client(listener).reset()
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("misbehave", "reason"),
     [
@@ -298,7 +297,6 @@ def test_shutdown_closes_connections_with_a_pending_handshake(certificates: Cert
         assert lazy.is_closed()
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("client_auth", [ClientAuth.REQUESTED, ClientAuth.REQUIRED])
 def test_a_clients_distinguished_name_comes_from_its_certificate(
     certificates: Certificates, client_auth: ClientAuth
@@ -346,7 +344,6 @@ def test_new_connections_get_a_reloaded_certificate_and_old_ones_continue(
             assert shown(client) == "newest"
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("goodbye", ["close_notify", "fin", "reset"])
 def test_close_notify_fin_and_reset_each_close_a_connection_with_a_pending_request(
     certificates: Certificates, goodbye: str

@@ -41,7 +41,6 @@ def test_a_power_loss_that_lost_nothing_raises_no_alarm(seed: int) -> None:
     assert alarms_of(seed) == []
 
 
-@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
     "rule",
     [

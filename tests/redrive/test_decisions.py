@@ -179,7 +179,6 @@ def test_the_progress_of_release_0_7_0_covers_only_the_writers_that_it_knew(kafk
     assert values(kafka, origin) == [b"0", b"4"]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("version", [1, 2, 3])
 def test_a_purge_keeps_what_an_earlier_release_may_have_marked_without_sending(kafka, topic, version):
     origin, dlq = topic(), topic()

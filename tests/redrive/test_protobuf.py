@@ -231,7 +231,6 @@ def test_the_commands_and_the_console_decode_and_edit(protos):
         wait_until(lambda: "pennies" in get("/record?topic=t")[1], "the changed file")
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("key", "text"), [("paths", "/no/such.proto"), ("messages", "t"), ("messages", "t=A")]
 )

@@ -93,7 +93,6 @@ def test_json_is_not_stored_in_place_of_a_record_that_cannot_be_decoded(kafka, t
     assert (status, "Choose Text" in text, len(kafka.records(name))) == (400, True, 1)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("indexes", [b"\4\0\0", b"\4\0\2"])
 def test_an_edited_nested_message_keeps_its_writers_numbering(kafka, topic, get, indexes):
     name, text = (
@@ -106,7 +105,6 @@ def test_an_edited_nested_message_keeps_its_writers_numbering(kafka, topic, get,
     assert kafka.records(name)[1].value == prefix + b"\x08\2"
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("options", "form", "message"),
     [

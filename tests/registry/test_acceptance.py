@@ -23,7 +23,6 @@ def cases(kind, *rows):
     return [(kind, *row) if isinstance(row, tuple) else (kind, row, None) for row in rows]
 
 
-@pytest.mark.quick(cases=6)
 @pytest.mark.parametrize(
     ("kind", "schema", "refusal"),
     cases(

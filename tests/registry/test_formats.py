@@ -414,7 +414,6 @@ def test_json_that_does_not_fit_avro_is_rejected_with_its_path(change, words):
         parse("AVRO", ORDER).encode(json.dumps(ORDER_JSON | change))
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("source", [RICH_PROTO2, RICH_PROTO3, EDITION], ids=["proto2", "proto3", "edition"])
 def test_a_protobuf_descriptor_round_trips_through_proto_text(source):
     given = parse("PROTOBUF", source)

@@ -234,7 +234,6 @@ UNEVALUATED = {"$schema": "https://json-schema.org/draft/2020-12/schema", "uneva
 OLD_DRAFT = {"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0, "exclusiveMinimum": True}
 
 
-@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize(
     ("schema", "fits", "does_not"),
     [

@@ -127,7 +127,6 @@ def test_quotas_are_set_listed_and_deleted(secured):
     assert secured.cli("quotas list").split()[3:] == ["ip", "::1", "connection_creation_rate", "5"]
 
 
-@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize(
     ("line", "status", "message"),
     [

@@ -55,7 +55,6 @@ def test_every_login_setup_has_recorded_kafka_results(table):
     assert list(table[1]) == list(RECORDED)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("name", RECORDED)
 def test_the_same_logins_succeed_as_on_kafka_except_for_the_listed_differences(table, tmp_path, caplog, name):
     cases, setups = table

@@ -193,7 +193,6 @@ def test_f4_f39_a_fetch_is_cut_to_the_quota_and_a_throttled_one_is_empty_but_kee
         assert third.responses[0].partitions[0].records[:8] == (1).to_bytes(8, "big")
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("request_", "version"),
     [

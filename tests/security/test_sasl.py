@@ -50,7 +50,6 @@ def is_served(wire):
     return wire.receive_or_none() is not None
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("mechanism", MODULES)
 def test_a_login_sets_the_principal_and_logs_no_secret(logins, mechanism, request_log):
     with Wire(logins.ports["SASL_SSL"], tls=logins.certificates.client_context()) as wire:

@@ -241,7 +241,6 @@ def test_a_token_endpoints_certificate_is_verified_with_the_jaas_modules_trust_s
             server.shutdown()
 
 
-@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
     "secret", ["hush", "hush.hush", "aHush==", "hush hush", "hush:x", "hush.x=y\nhush.y=z"]
 )

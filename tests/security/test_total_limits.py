@@ -252,7 +252,6 @@ def fill(wire, add):
     return codes.count(0)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("add", [heartbeat, share_heartbeat, share_offsets, join])
 def test_new_groups_and_members_get_policy_violation_at_the_coordinators_state_limit(tmp_path, add):
     with small_coordinators(tmp_path) as secured:

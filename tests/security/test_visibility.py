@@ -34,7 +34,6 @@ def broker(tmp_path):
         yield made
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("line", "status"),
     [

@@ -108,7 +108,6 @@ def test_metadata_creates_a_missing_topic_unless_auto_creation_is_disabled():
         assert (answer.error_code, len(answer.partitions)) == (0, 3)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("name", ["", ".", "..", "a" * 250, "white space", "slash/y"])
 def test_metadata_rejects_invalid_topic_names(name):
     with KafkaBroker() as broker:

@@ -143,7 +143,6 @@ def metrics(broker, group):
     }
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("copies", [False, True])
 def test_rejected_and_exhausted_records_arrive_with_kafkas_headers(either, copies):
     name = f"headers-{copies}"

@@ -192,7 +192,6 @@ def test_the_command_in_the_containerfile_of_0_9_0_installs_the_programs(tmp_pat
     assert "from barnabas.image.main" in (tmp_path / "opt/barnabas/libexec/entrypoint").read_text()
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_image", [True, False])
 def test_the_error_for_a_mount_of_another_user_names_the_images_user(tmp_path, is_image):
     # File modes do not stop root, who may be running this test.

@@ -25,7 +25,6 @@ def priorities(directory, program):
     return {int(line[1:2]) if re.match(rb"<[0-7]>", line) else 6 for line in lines}
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("program", "expected"),
     [

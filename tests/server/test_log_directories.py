@@ -225,7 +225,6 @@ def test_f43_a_disk_that_became_read_only_goes_offline(
         subprocess.run(["umount", "-l", str(mount)], check=False, capture_output=True)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("replaced", [False, True], ids=["gone", "another"])
 def test_f43_a_removed_directory_goes_offline_and_is_not_recreated(
     start: Callable[..., ThreadedBroker], tmp_path: Path, replaced: bool

@@ -47,7 +47,6 @@ def description(wire, name):
     return wire.ask(m.DescribeTopicPartitionsRequest(topics=topics), 0).topics[0].partitions
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("describe", [metadata, description])
 def test_while_a_large_topic_is_being_opened_only_its_open_partitions_show_a_leader(wire, describe):
     for _ in range(2):  # the second response must not come from a cache

@@ -26,7 +26,6 @@ def port(tmp_path_factory):
     running.wait()
 
 
-@pytest.mark.quick(cases=22)
 @pytest.mark.parametrize("route", EVERY_ROUTE)
 def test_each_api_has_the_documented_limits_on_request_entries_and_bytes(route):
     bound = route.bound

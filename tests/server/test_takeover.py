@@ -315,7 +315,6 @@ CASES: dict[str, tuple[Callable[[Path], object], str]] = {
 }
 
 
-@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("case", CASES)
 def test_unsupported_data_prevents_startup_and_is_not_changed(data: Path, case: str) -> None:
     change, words = CASES[case]

@@ -116,7 +116,6 @@ def test_a_late_response_is_for_records_that_are_stored(broker):
         assert (len(broker.wait_for_records("a")), wire.is_readable(0.2)) == (1, False)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_records", [True, False])
 def test_a_history_has_keys_and_hashes_unless_its_reader_is_older(broker, tmp_path, has_records):
     broker.produce("a", "before")
@@ -165,7 +164,6 @@ def test_a_star_in_a_group_is_a_pattern_only_for_the_faults_of_exploration(field
     assert [rule.fires("", (), [group]) for group in ("g-*", "g-12ab34cd", "g-other")] == expected
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_a_member_whose_partitions_are_taken_reads_its_records_again(broker, protocol):
     broker.produce("a", "x", "y")
@@ -181,7 +179,6 @@ def test_a_member_whose_partitions_are_taken_reads_its_records_again(broker, pro
     assert broker.committed_offsets("g") == {"a": {0: 2}}
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_a_group_is_rebalanced_in_the_middle_of_one_batch(broker, protocol):
     broker.produce("a", "x", "y", "z")

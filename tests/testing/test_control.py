@@ -186,7 +186,6 @@ def check_covers_the_api_and_is_documented(called):
     assert called - set(re.findall(r"`([\w.]+)`", REFERENCE.read_text())) == set()
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("method", "params", "code", "text"),
     [

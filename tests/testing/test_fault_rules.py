@@ -146,7 +146,6 @@ def test_a_fault_rule_hits_a_throttled_request_only_after_its_quota_delay(broker
     assert (wire.receive_or_none(), rule.hits) == (None, 1)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("acks", [0, -1])
 @pytest.mark.parametrize(("action", "stored"), [("drop_request", 0), ("drop_response", 1)])
 def test_drop_request_and_drop_response_both_disconnect_but_only_drop_response_stores_the_record(
@@ -158,7 +157,6 @@ def test_drop_request_and_drop_response_both_disconnect_but_only_drop_response_s
     assert len(broker.records("a")) == stored
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("config", [{"heartbeat.interval.ms": 50}, {"group.protocol": "consumer"}])
 def test_a_rebalance_rule_makes_the_member_of_its_group_get_a_new_assignment(broker, config):
     assignments = []

@@ -43,7 +43,6 @@ def test_a_paused_broker_keeps_its_connections_and_responds_after_it_resumes(bro
         assert wire.receive().error_code == 0
 
 
-@pytest.mark.quick(cases=2)
 @pytest.mark.filterwarnings("error::UserWarning")
 @pytest.mark.parametrize(
     ("options", "error", "message"),

@@ -144,7 +144,6 @@ def test_read_committed_skips_aborted_transactions_in_both_tiers(broker, wire):
     assert values == [0] * 8 + [2] * 8 + [255]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("topic", "change", "start", "left"),
     [

@@ -64,7 +64,6 @@ def test_the_endpoint_setting_wins_over_the_environment(monkeypatch, scheme, var
     assert [path.partition("?")[0].replace("%2F", "/") for path in asked] == ["/bucket/prefix/key"]
 
 
-@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("scheme", ["s3", "az"])
 @pytest.mark.parametrize(
     ("status", "body", "cause"),

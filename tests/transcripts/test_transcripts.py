@@ -15,7 +15,6 @@ SCENARIOS = sorted(path.relative_to(FOLDER).as_posix() for path in FOLDER.rglob(
 SCENARIOS_MIN = 40
 
 
-@pytest.mark.quick(cases=13)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenarios_responses_and_records_match_its_transcript(name: str, rewrite: bool) -> None:
     path = FOLDER / name
@@ -41,7 +40,6 @@ def test_at_least_the_minimum_number_of_scenario_files_is_found() -> None:
     assert len(SCENARIOS) >= SCENARIOS_MIN
 
 
-@pytest.mark.quick(cases=22)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_begins_with_a_comment(name: str) -> None:
     assert (FOLDER / name).read_text().startswith("# ")

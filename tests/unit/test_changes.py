@@ -43,7 +43,6 @@ def root(tmp_path):
     return tmp_path
 
 
-@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize(
     ("changed", "chosen"),
     [

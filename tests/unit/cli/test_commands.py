@@ -36,7 +36,6 @@ def test_every_command_has_help(line: str) -> None:
     assert result.output.startswith("Usage: ")
 
 
-@pytest.mark.quick(cases=16)
 @pytest.mark.parametrize(
     "line",
     [

@@ -53,7 +53,6 @@ def translated_at_random(count):
     return found
 
 
-@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize(
     ("pattern", "matched", "unmatched"),
     [

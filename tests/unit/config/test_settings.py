@@ -198,7 +198,6 @@ def test_any_input_loads_or_is_a_settings_error(prefix, name, value, listen):
     assert outcome
 
 
-@pytest.mark.quick(cases=13)
 @pytest.mark.parametrize(
     ("given", "words"),
     [

@@ -155,7 +155,6 @@ def replayed(batches):
 ALL_DOWN = "fence 3; fence 2; fence 1"
 
 
-@pytest.mark.quick(cases=6)
 @pytest.mark.parametrize(
     ("steps", "leader", "isr", "elr", "recovering"),
     [
@@ -409,7 +408,6 @@ def _alter(resource_type, name, value, cluster):
     return cluster.ask(request).responses[0].error_code
 
 
-@pytest.mark.quick(cases=5)
 @pytest.mark.parametrize("granted", ["alter", "alter_configs", "cluster_action", "describe"])
 @pytest.mark.parametrize(
     ("ask", "needed"),

@@ -70,7 +70,6 @@ CHANGED = with_work(f"{A}, {B}, update b1, commit 2, settled")
 COLUMN = "changed,table=rows,column=amount"
 
 
-@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
     ("accepted", "passes"),
     [

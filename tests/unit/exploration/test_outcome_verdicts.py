@@ -65,7 +65,6 @@ CASES = {
 }
 
 
-@pytest.mark.quick(cases=8)
 @pytest.mark.parametrize(("fault", "run", "has_failed", "expected"), CASES.values(), ids=CASES)
 def test_the_outcome_decides_and_calls_alone_never_do(fault, run, has_failed, expected):
     steps = f"{READ}, fault @, {run}, commit 2, settled"

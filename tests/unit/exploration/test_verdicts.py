@@ -48,7 +48,6 @@ def causes(fault, run, base, *, has_failed=False):
     return [one.cause for one in judge(Fault.parse(fault), [run], [base], has_failed=has_failed)]
 
 
-@pytest.mark.quick(cases=9)
 @pytest.mark.parametrize(
     ("service", "fault", "cause"),
     [(service, fault, cause) for service, faults in CASES.items() for fault, cause in faults.items()],

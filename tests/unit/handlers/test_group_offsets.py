@@ -203,7 +203,6 @@ def test_offsets_are_fetched_in_every_version(peer: Peer, services: Services, ve
         assert fetch(peer, services, version, None) == {(T, 0): (5, "m", 0), (T, 1): (6, "m", 0)}
 
 
-@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_FETCH))
 def test_offset_fetch_of_a_missing_topic_returns_minus_1_and_by_id_also_unknown_topic_id(
     peer: Peer, services: Services, version: int

@@ -291,7 +291,6 @@ def test_f44_a_file_truncated_during_a_cold_read_closes_the_connection(bench: Co
     assert bench.loop.failed_slices == []
 
 
-@pytest.mark.quick(cases=1)
 def test_f44_a_disk_error_is_reported_as_a_failed_slice(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.file.error = OSError(5, "the disk is dying")

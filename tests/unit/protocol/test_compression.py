@@ -44,7 +44,6 @@ def lz4_frame(data: bytes, **options: bool) -> bytes:
     return bytes(compressor.finish())
 
 
-@pytest.mark.quick(cases=1)
 @given(data=st.binary(max_size=2000), repeat=st.integers(1, 200))
 @settings(max_examples=60, deadline=None)
 @pytest.mark.parametrize("codec", list(Codec))
@@ -147,7 +146,6 @@ def test_truncated_streams_are_refused(codec: Codec) -> None:
             decompress(codec, packed[:cut])
 
 
-@pytest.mark.quick(cases=18)
 @pytest.mark.parametrize("framing", FRAMINGS, ids=lambda one: one.name)
 def test_unusual_framings_decode_only_if_a_kafka_client_can_read_them(framing) -> None:
     """The interop suite checks this table against Apache Kafka's classes and real clients."""

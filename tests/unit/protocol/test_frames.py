@@ -14,7 +14,6 @@ def _header(frame: bytes) -> RequestHeader:
     return frames.decode_request_header(memoryview(frame))
 
 
-@pytest.mark.quick(cases=23)
 @pytest.mark.parametrize("api_key", list(ApiKey))
 def test_headers_match_the_catalogues_header_messages(api_key: ApiKey) -> None:
     for version in messages.BY_KEY[api_key].valid_versions:

@@ -80,7 +80,6 @@ def read_all(broker: Broker, start: int = 0, **params: Any) -> tuple[list[int], 
             offset = header.next_offset
 
 
-@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("isolation", list(FetchIsolation))
 def test_f18_a_reader_reaches_the_high_watermark_across_compaction_gaps(isolation: FetchIsolation) -> None:
     broker = filled(30)

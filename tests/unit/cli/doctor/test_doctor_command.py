@@ -290,7 +290,6 @@ def test_repair_is_idempotent_and_backs_up_changed_files(data: Path, mode: str) 
     assert log.log_end_offset == (first if mode == "truncate" else 2 * BATCHES), "a start cuts nothing more"
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     "lost",
     ["a later epoch", "the last batch", "its checkpoint too", "the last segment", "every batch", "the end"],
@@ -334,7 +333,6 @@ def test_a_repair_that_was_interrupted_is_finished_by_the_next(
     assert offsets(data) == [offset for offset in range(2 * BATCHES) if not first <= offset <= last]
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_checkpoint", [True, False])
 @pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
 def test_startup_after_an_interrupted_repair_truncates_neither_the_log_nor_its_backup(

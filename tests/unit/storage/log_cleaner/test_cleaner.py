@@ -312,7 +312,6 @@ def test_dirty_logs_are_not_all_measured_again_before_each_cleaning(monkeypatch:
     assert measure.call_count <= 3 * len(logs)
 
 
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_truncated", [False, True])
 def test_many_active_producers_are_collected_in_steps_before_a_cleaning(is_truncated: bool) -> None:
     machine = CleanerHarness()
