@@ -365,12 +365,15 @@ def test_a_replacement_for_read_that_makes_its_own_parameters_still_explains(mon
         reader, asked = broker.fetches.reader, [replica_setup.ask(0)]
         return explain_fetch(reader, broker.manager.partitions, replica_setup.fetch_params(), asked, 0).steps
 
-    def read(self, params, requests, *, is_first, attempt=None, counted=True, records_bytes=0, trace=None):
-        params, keywords = replica_setup.fetch_params(), {"attempt": attempt, "trace": trace}
-        return original(self, params, requests, is_first=is_first, **keywords if passes_keywords else {})
+    def older(self, params, requests, *, is_first, counted=True, records_bytes=0):
+        return original(self, replica_setup.fetch_params(), requests, is_first=is_first)
+
+    def newer(self, params, requests, **keywords):
+        assert keywords["attempt"].may_wait
+        return original(self, replica_setup.fetch_params(), requests, **keywords)
 
     broker, original = replica_setup.Broker(), FetchReader.read
     broker.append()
     expected = explained()
-    monkeypatch.setattr(FetchReader, "read", read)
+    monkeypatch.setattr(FetchReader, "read", newer if passes_keywords else older)
     assert explained() == expected

@@ -623,7 +623,6 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "compat.adapters": {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
-    "fetch.reader": {"FetchReader": {".compat.replaced_read": "current_read withheld"}},
     "diagnosis.case": {"Case": {".compat.diagnosis": "doubts finished on_time throttled"}},
     "registry.changes": {"Candidate": {"": "means=is_equivalent_to"}},
     "registry.state": {"State": {"": "grows_by=counts_against_limit"}},
@@ -865,6 +864,6 @@ KEYWORDS: dict[str, dict[str, tuple[str, str]]] = {
 """Module -> class -> the module whose `convert` translates the keywords that it took, and those keywords."""
 
 WRAPPED: dict[str, dict[str, str]] = {
-    "fetch.reader": {"FetchReader.read": ".compat.replaced_read:with_released_keywords"},
+    "fetch.reader": {"FetchReader": ".compat.replaced_read:with_released_members"},
 }
-"""Module -> method -> the `module:decorator` that gives the method its released signature."""
+"""Module -> class -> the `module:decorator` that gives the class its released members."""

@@ -73,10 +73,9 @@ class _AliasLoader:
         for owner, (target, names) in KEYWORDS.get(self._key, {}).items():
             holder = getattr(module, owner)
             holder.__init__ = _converting(target, set(names.split()), holder.__init__)
-        for path, target in WRAPPED.get(self._key, {}).items():
-            (owner, method), (source, wrapper) = path.split("."), target.split(":")
-            holder = getattr(module, owner)
-            setattr(holder, method, getattr(import_module(source, _PACKAGE), wrapper)(vars(holder)[method]))
+        for name, target in WRAPPED.get(self._key, {}).items():
+            source, _, wrapper = target.partition(":")
+            setattr(module, name, getattr(import_module(source, _PACKAGE), wrapper)(getattr(module, name)))
         for path, (parameter, names, target) in COMPLETED.get(self._key, {}).items():
             owner, _, method = path.partition(".")
             holder = getattr(module, owner)

@@ -1,92 +1,94 @@
-"""The `attempt` and `trace` keywords of `FetchReader.read`, and the members that served its replacements.
+"""The released `FetchReader`, whose `read` took `attempt` and `trace`, and could be replaced by a program.
 
-The broker now passes both in `FetchParams`, so a replacement of any age gets arguments that it knows.
+The broker passes both in `FetchParams`. A replacement is adapted when it is assigned or inherited, so that it
+gets them as keywords if it knows those. Otherwise they reach the original `read` through `withheld`.
 """
 
-import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from functools import update_wrapper
+from abc import ABCMeta
+from collections.abc import Callable
 from inspect import Parameter, signature
-from types import FrameType
 from typing import Any
 
-from barnabas.replica.fetch import FetchParams
 
-_ASSIGNED: dict[int, Any] = {}
-"""What a program has assigned to `withheld`, by the id of its reader."""
-
-
-@contextmanager
-def _carrying(params: FetchParams, attempt: Any, trace: Any) -> Iterator[None]:
-    before = params.attempt, params.trace
-    params.attempt, params.trace = attempt or params.attempt, trace or params.trace
-    try:
-        yield
-    finally:
-        params.attempt, params.trace = before
-
-
-def with_released_keywords(read: Callable[..., Any]) -> Callable[..., Any]:
-    def call(
-        self: Any,
-        params: FetchParams,
-        requests: Any,
-        *,
-        is_first: bool,
-        attempt: Any = None,
-        counted: bool = True,
-        records_bytes: int = 0,
-        trace: Any = None,
-    ) -> Any:
-        if params.attempt is None and attempt is None:  # a replacement may have made its own parameters
-            attempt, trace = self.withheld or (None, trace)
-        if attempt is None and trace is None:
-            return read(
-                self, params, requests, is_first=is_first, counted=counted, records_bytes=records_bytes
-            )
-        with _carrying(params, attempt, trace):
-            return read(
-                self, params, requests, is_first=is_first, counted=counted, records_bytes=records_bytes
-            )
-
-    update_wrapper(call, read)
-    del vars(call)["__wrapped__"]  # so that it shows the released signature
-    return call
-
-
-def with_current_keywords(reader: Any, read: Callable[..., Any]) -> Callable[..., Any]:  # noqa: ARG001
-    """Return `read` if it takes those keywords. Otherwise they reach the original through the parameters."""
+def with_current_keywords(reader: Any, read: Callable[..., Any]) -> Callable[..., Any]:
+    """Return `read` if it takes those keywords. Otherwise they reach the original through the reader."""
     parameters = signature(read).parameters
     if "attempt" in parameters or any(one.kind is Parameter.VAR_KEYWORD for one in parameters.values()):
         return read
 
-    def call(params: Any, *arguments: Any, attempt: Any = None, trace: Any = None, **keywords: Any) -> Any:
-        with _carrying(params, attempt, trace):
-            return read(params, *arguments, **keywords)
+    def call(*arguments: Any, attempt: Any = None, trace: Any = None, **keywords: Any) -> Any:
+        before, reader.withheld = reader.withheld, (attempt, trace)
+        try:
+            return read(*arguments, **keywords)
+        finally:
+            reader.withheld = before
 
     return call
 
 
-class FetchReader:
-    @property
-    def current_read(self: Any) -> Callable[..., Any]:
-        return with_current_keywords(self, self.read)
+def _adapted(replacement: Any) -> Callable[..., Any]:
+    def read(self: Any, params: Any, *arguments: Any, **keywords: Any) -> Any:
+        carried = self.withheld or (params.attempt, params.trace)
+        given = {name: value for name, value in zip(("attempt", "trace"), carried, strict=True) if value}
+        bound = replacement.__get__(self, type(self)) if hasattr(replacement, "__get__") else replacement
+        return with_current_keywords(self, bound)(params, *arguments, **given | keywords)
 
-    @property
-    def withheld(self) -> Any:
-        """The attempt and trace of the read in progress. The broker's callers of `read` hold its `params`."""
-        frame: FrameType | None = sys._getframe()
-        while frame and id(self) not in _ASSIGNED:
-            if frame.f_globals.get("__name__", "").startswith("barnabas."):
-                params = frame.f_locals.get("params")
-                if isinstance(params, FetchParams) and params.attempt:
-                    return params.attempt, params.trace
-            frame = frame.f_back
-        return _ASSIGNED.get(id(self))
+    vars(read)["is_adapted"] = True
+    return read
 
-    @withheld.setter
-    def withheld(self, value: Any) -> None:
-        _ASSIGNED.pop(id(self), None)
-        if value is not None:
-            _ASSIGNED[id(self)] = value
+
+class _AdaptsRead(ABCMeta):
+    def __init__(cls, name: str, bases: tuple[type, ...], members: dict[str, Any], **options: Any) -> None:
+        super().__init__(name, bases, members, **options)
+        if "read" in members:
+            cls.read = members["read"]
+
+    def __setattr__(cls, name: str, value: Any) -> None:
+        if name == "read" and getattr(value, "is_adapted", None) is not True:
+            value = _adapted(value)
+        super().__setattr__(name, value)
+
+
+def with_released_members(current: Any) -> type:
+    """Return the subclass of today's `FetchReader` that takes its name."""
+    plain_read = current.read
+
+    class FetchReader(current, metaclass=_AdaptsRead):  # type: ignore[misc]
+        __slots__ = ("withheld",)
+        __module__, __qualname__, __doc__ = current.__module__, current.__qualname__, current.__doc__
+
+        def __new__(cls, *_arguments: Any, **_keywords: Any) -> Any:
+            reader = super().__new__(cls)
+            reader.withheld = None
+            return reader
+
+        def read(
+            self,
+            params: Any,
+            requests: Any,
+            *,
+            is_first: bool,
+            attempt: Any = None,
+            counted: bool = True,
+            records_bytes: int = 0,
+            trace: Any = None,
+        ) -> Any:
+            before = params.attempt, params.trace
+            if attempt is None and self.withheld:
+                attempt, trace = self.withheld
+            if attempt or trace:
+                params.attempt, params.trace = attempt or params.attempt, trace or params.trace
+            try:
+                return plain_read(
+                    self, params, requests, is_first=is_first, counted=counted, records_bytes=records_bytes
+                )
+            finally:
+                params.attempt, params.trace = before
+
+        vars(read)["is_adapted"] = True
+
+        @property
+        def current_read(self) -> Callable[..., Any]:
+            return with_current_keywords(self, self.read)
+
+    return FetchReader

@@ -162,11 +162,10 @@ class FetchService:
         if len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX:
             self._replicas.steps.run(self._serve_in_steps(fetch))
             return
-        params = fetch.params
-        params.attempt = fetch.attempt
+        fetch.params.attempt = fetch.attempt
         try:
             fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read(
-                params, fetch.requests, is_first=fetch.reason is None
+                fetch.params, fetch.requests, is_first=fetch.reason is None
             )
         except ColdReadError as cold:
             # Only a long poll ends when its client stops sending (F31).
