@@ -118,9 +118,8 @@ def world():
 
 
 def problems(world):
-    local = SimpleNamespace(
-        tls={}, services=world.services(1), reactor=SimpleNamespace(state=SimpleNamespace(name="running"))
-    )
+    reactor = SimpleNamespace(state=SimpleNamespace(name="running"))
+    local = SimpleNamespace(tls={}, services=world.services(1), reactor=reactor, login_problems=list)
     return health(local, {})["problems"]
 
 

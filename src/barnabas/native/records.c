@@ -56,17 +56,18 @@ PyObject *find_record(PyObject *Py_UNUSED(module), PyObject *args) {
 }
 
 PyObject *may_have_key(PyObject *Py_UNUSED(module), PyObject *args) {
-    Py_buffer view;
-    const char *key;
-    Py_ssize_t key_bytes, suffix_bytes;
-    if (!PyArg_ParseTuple(args, "y*y#n", &view, &key, &key_bytes, &suffix_bytes)) return NULL;
+    Py_buffer view, key;
+    Py_ssize_t suffix_bytes;
+    if (!PyArg_ParseTuple(args, "y*y*n", &view, &key, &suffix_bytes)) return NULL;
+    Py_ssize_t key_bytes = key.len;
     Cursor in = {view.buf, (const uint8_t *)view.buf + view.len};
     bool may_have = false;
     for (Record record; !may_have && in.at < in.end;) {
         if (!read_record(&in, &record)) may_have = true;
         else if (record.key_size == key_bytes || (record.key_size > key_bytes && record.key_size - key_bytes == suffix_bytes))
-            may_have = memcmp(record.key_end - record.key_size, key, (size_t)key_bytes) == 0;
+            may_have = memcmp(record.key_end - record.key_size, key.buf, (size_t)key_bytes) == 0;
     }
+    PyBuffer_Release(&key);
     PyBuffer_Release(&view);
     return PyBool_FromLong(may_have);
 }

@@ -8,7 +8,6 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cache
-from itertools import count, takewhile
 from typing import IO, Final
 
 from barnabas.security.errors import SecurityConfigError
@@ -31,17 +30,12 @@ def _in_memory(content: bytes) -> IO[bytes]:
 @cache
 def _default_paths() -> tuple[str, ...]:
     """Return the files that the library reads while KRB5_CONFIG is not set. Each build has its own list."""
-    import ctypes  # noqa: PLC0415 - python-gssapi does not wrap this call
-
     with suppress(ImportError, OSError, AttributeError):  # a missing extra is reported later
         from gssapi.raw import creds  # noqa: PLC0415 - needs an extra
 
-        library = ctypes.CDLL(creds.__file__)  # a lookup also searches the libraries that it links to
-        found = ctypes.POINTER(ctypes.c_char_p)()
-        if library.krb5_get_default_config_files(ctypes.byref(found)) == 0:
-            paths = tuple(os.fsdecode(path) for path in takewhile(bool, (found[at] for at in count())))
-            library.krb5_free_config_files(found)
-            return paths
+        from barnabas.system.kerberos_library import default_config_files  # noqa: PLC0415 - loads ctypes
+
+        return default_config_files(creds.__file__) or (_DEFAULT_PATH,)
     return (_DEFAULT_PATH,)
 
 

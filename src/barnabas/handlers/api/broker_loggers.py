@@ -134,6 +134,8 @@ MODULES: Final = (
     "barnabas.tiered.task",
     "barnabas.tiered.topics",
     "barnabas.redrive.jobs",
+    "barnabas.web.bounded_protocol",
+    "barnabas.web.console.download",
     "barnabas.web.metrics_process",
 )
 """The names of the broker's loggers. Some keep the name of a module that has moved."""
