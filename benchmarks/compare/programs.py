@@ -126,7 +126,9 @@ PROGRAMS = {
         method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions, once,"
         " timed from its launch. Each consumer has a network namespace and a link of its own, limited by `tc"
         " tbf` or delayed by a relay. Autotuned means that Kafka's two `socket.*.buffer.bytes` are -1, the"
-        " default of Barnabas. Kafka has no warm-up. The benchmark needs root.",
+        " default of Barnabas. Kafka has no warm-up. The benchmark needs root. At 50 ms, Java's receive"
+        " buffer of 64 KiB is the limit for both brokers. A consumer gets no records from Kafka if a [full"
+        " response outlasts its timeout](concepts/fetch.md#slow-links).",
     ),
     "test-brokers": Program(
         title="Test brokers",

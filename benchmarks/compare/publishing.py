@@ -68,18 +68,13 @@ LABELS = {
 
 OTHER_RUN = "This table is from a run of its own"
 
-FAR_CONSUMER = "Java, round trip of 50 ms"
-"""The case of benchmarks/links.py that the README has."""
-
 _SECTION = re.compile(r"(?<=^## Performance\n\n).*?(?=\n\n## )", re.MULTILINE | re.DOTALL)
 
 
 def publish(results: Results, root: Path) -> None:
     readme, published = root / "README.md", root / "docs" / "benchmarks.md"
     carried = carried_sections(results, published.read_text()) if published.exists() else {}
-    text, count = _SECTION.subn(
-        lambda _: readme_section(results, carried.get("links", "")), readme.read_text()
-    )
+    text, count = _SECTION.subn(lambda _: readme_section(results), readme.read_text())
     if count != 1:
         raise SystemExit(f"{readme} needs one section named Performance")
     published.write_text(page(render(results, carried)))
@@ -150,32 +145,16 @@ def _within_sentence(text: str) -> str:
     return text[0].lower() + text[1:]
 
 
-def far_consumer(results: Results, carried_links: str = "") -> Iterator[list[str]]:
-    """Yield its row, if it was measured. It has no ratio, because a consumer may never finish."""
-    for output in results.select("output", workload="links") or [carried_links]:
-        if found := re.search(rf"(?m)^\| {FAR_CONSUMER} \| (.*?) \| (.*?) \|", output):
-            yield ["A Java consumer 50 ms away reads 53 MB from 48 partitions, one run", *found.groups(), ""]
-
-
-def readme_section(results: Results, carried_links: str = "") -> str:
+def readme_section(results: Results) -> str:
     rows = [
         cells(results, label, row)
         for label, row in ROWS.items()
         if results.is_warm(workload=row.workload, case=row.case)
     ]
-    rows += far_consumer(results, carried_links)
     if found := max(losses(results), default=None):
         _, worst = found
         rows.append(cells(results, f"Our worst result: {label_of(worst)}", worst))
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
-    if any(row[2].startswith("0 records") for row in far_consumer(results, carried_links)):
-        notes.append(
-            "Apache Kafka delivers 0 records to the consumer that is 50 ms away because a full response takes"
-            " longer than the client's timeout. After two timeouts, [Barnabas sends smaller"
-            " responses](docs/concepts/fetch.md#slow-links)."
-        )
-    if carried_links:
-        notes.append("The consumer that is 50 ms away was measured in a run of its own.")
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
     version = ".".join(results.about().get(PEER, "").split(".")[:2])

@@ -44,6 +44,13 @@ def test_the_hint_uses_the_environments_installer(tmp_path, monkeypatch, file, h
     assert extras.install_hint("testing") == f"the testing extra: {command} 'trustme>=0.6'"
 
 
+def test_the_hint_under_uvx_installs_nothing_into_its_cache(monkeypatch):
+    monkeypatch.setattr(sys, "prefix", "/cache/uv/archive-v0/qNfZ30aq")
+    assert (
+        extras.install_hint("testing") == "the testing extra: add --with 'trustme>=0.6' after uvx or uv run"
+    )
+
+
 def test_the_hint_for_a_checkout_that_is_not_installed_names_its_path(monkeypatch):
     monkeypatch.setattr(metadata, "requires", lambda _: metadata.distribution("not installed"))
     assert shlex.split(extras.install_hint("web"))[-1] == f"{ROOT}[web]"
@@ -73,3 +80,19 @@ def test_the_missing_extra_hint_installs_the_extra_under_pipx_and_uv_tool(tmp_pa
         hint = re.search(r"needs the \w+ extra: (.*)", shell(f"barnabas run {option} true").stdout)[1]
         done = shell(f"{hint} && barnabas run {option} true")
         assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_missing_extra_hint_works_under_uvx(tmp_path):
+    subprocess.check_call([sys.executable, "-m", "venv", tmp_path / "installer"])
+    subprocess.check_call([tmp_path / "installer/bin/pip", "install", "--quiet", "uv"])
+
+    def uvx(options):
+        command = (
+            f"installer/bin/uvx {options} --python {sys.executable} --from {ROOT} barnabas run --console"
+        )
+        return run("sh", "-c", f"{command} true", cwd=tmp_path, UV_CACHE_DIR=str(tmp_path / "cache"))
+
+    done = uvx(re.search(r"needs the web extra: add (.*) after uvx", uvx("").stdout)[1])
+    assert done.returncode == 0, done.stdout

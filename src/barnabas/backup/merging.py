@@ -23,7 +23,7 @@ def merged(source: Source) -> Directory:
         result.files |= directory.files
         logs = {str(parse_future_name(name) or name): files for name, files in directory.logs.items()}
         for name in logs.keys() & result.logs.keys():
-            raise BackupError(f"{name} is in two log directories; start the broker, which settles that")
+            raise BackupError(f"{name} is in two log directories; start the broker once to finish its move")
         result.logs |= logs
         result.checksums |= directory.checksums
         owners |= dict.fromkeys(logs, directory)

@@ -36,7 +36,9 @@ def held_by(broker: LocalConnection) -> Iterator[Source]:
             return broker.ask(command)
         except CommandError as error:
             if str(error).startswith("there is no command"):
-                raise BackupError("this broker's release must be stopped for a backup") from error
+                raise BackupError(
+                    "this broker is too old for a backup while it runs; stop it first"
+                ) from error
             raise BackupError(str(error)) from error
         except NoBrokerError as error:
             for folder in folders:  # or they would stay until its next startup

@@ -134,7 +134,7 @@ def _check_paths(source: Source, roots: Sequence[str], path: str) -> None:
     own = [directory.path for directory in source.directories]
     for root in roots:
         if not any(os.path.samefile(root, one) for one in own):
-            raise BackupError(f"{root} is none of this broker's directories: {', '.join(own)}")
+            raise BackupError(f"{root} is not one of this broker's directories: {', '.join(own)}")
     for root in own:
         if Path(path).resolve().is_relative_to(Path(root).resolve()):
             raise BackupError(f"{path} is inside the data directory {root}; name one outside")

@@ -170,7 +170,7 @@ def move(
         if broker is None:
             known = cluster.broker_ids()
             if len(known) != 1:
-                raise click.UsageError("there are several brokers: name one by --broker")
+                raise click.UsageError("there are several brokers: name one with --broker")
             broker = known[0]
         log_dirs.move_replicas(cluster, broker, path, partitions)
         while wait:

@@ -164,7 +164,9 @@ def command(
 def _letter(cluster: Cluster, record: ConsumedRecord, **options: Any) -> Item:
     item, warnings = prepare_letter(cluster, record, **options)
     if not item.is_sent:
-        raise CommandFailed("its compacted origin has since changed or deleted the key; see --superseded")
+        raise CommandFailed(
+            "its original topic is compacted, and has a newer record for the key; see --superseded"
+        )
     print_warnings(warnings)
     return item
 

@@ -104,7 +104,7 @@ def _checked_uuid(text: str) -> str:
 
 def _stored_uuid(data: bytes) -> str:
     if data != data.lower():  # writing it again would change its bytes
-        raise ValueError("the format uuid takes lower case")
+        raise ValueError("a UUID must be written in lower case")
     return _checked_uuid(data.decode("latin-1"))
 
 

@@ -46,7 +46,7 @@ class IsrChanges:
 
     Attributes:
         shrinks, expands, failures: ISR changes and failed proposals since startup.
-        on_no_progress: called with an offset that a follower fetches again, as it does if it is corrupt.
+        on_no_progress: called with an offset that a follower fetches again. The batch there may be corrupt.
     """
 
     def __init__(

@@ -67,7 +67,11 @@ class Replication:
         report: Callable[[Iterable[PartitionId]], None],
         ranges: LogRepair | None = None,
     ) -> None:
-        """From now on, repair replicas from the others. `report` tells the controller their directories."""
+        """From now on, repair a corrupt replica from the other replicas.
+
+        Args:
+            report: sends the controller the log directory of each given partition.
+        """
         repair = ReplicaRepair(
             self.controller, self._replicas, logs.registry, self.fetchers, peers=self._peers, ranges=ranges
         )

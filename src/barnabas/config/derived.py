@@ -143,7 +143,9 @@ def add_container_listener(values: Values, host: str, port: int) -> None:
     """Apply --container-listener: add a copy of a client listener (secured, if any is) on all interfaces."""
     protocols = client_protocols(texts_of(values))
     if not protocols or _CONTAINER in protocols:
-        raise SettingsError(f"--container-listener needs a client listener, and none named {_CONTAINER}")
+        raise SettingsError(
+            f"--container-listener needs a client listener, and no listener may be named {_CONTAINER}"
+        )
     name, protocol = min(protocols.items(), key=lambda one: one[1] is SecurityProtocol.PLAINTEXT)
     if protocol is None:
         return  # reported when the listeners are checked

@@ -187,7 +187,9 @@ def check_advertised(addresses: Sequence[ListenerAddress], listeners: Sequence[L
                 f"{address}: advertised.listeners needs a host that clients can reach, not all interfaces"
             )
         if address.name not in names:
-            raise ListenersError(f"{address}: advertised.listeners names {address.name}, listeners does not")
+            raise ListenersError(
+                f"{address}: advertised.listeners names {address.name}, but listeners does not"
+            )
 
 
 def _protocol_names() -> str:

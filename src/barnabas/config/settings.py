@@ -547,7 +547,7 @@ def _check_supported(settings: Settings) -> None:
         raise SettingsError(problem)
     for key in ("offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"):
         if not 0 <= (codec := settings.integer(key)) <= _CODEC_MAX:
-            raise SettingsError(f"{key} is {codec}, codecs are 0 to {_CODEC_MAX}")
+            raise SettingsError(f"{key} is {codec}, but the codecs are 0 to {_CODEC_MAX}")
 
 
 def _check_release(settings: Settings) -> None:

@@ -1,9 +1,9 @@
 """Sends smaller responses to a client whose link cannot carry a full one within the client's timeout (F47).
 
 Such a client abandons the response, asks again, and would never get a record. A healthy client with a slow
-handler abandons responses too. If that is by its own timeout, it receives others whole in between. If it is
-at a restart, that comes after any time, while a timeout recurs after about the same wait. So a limit needs
-two abandoned responses in a row, after about the same wait. What had arrived shows the link's rate.
+handler abandons responses too. Such a client still receives other responses whole in between. A client that
+restarts abandons a response after a random time, while a timeout recurs after about the same wait. So a limit
+needs two abandoned responses in a row, after about the same wait. The bytes that had arrived give the rate.
 
 Nothing that the broker sees proves that a link is still slow, so every limit expires. If the next full
 response is abandoned too, the limit returns for twice as long.

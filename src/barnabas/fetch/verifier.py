@@ -179,8 +179,8 @@ class FetchVerifier:
             del self._reported[next(iter(self._reported))]
         self._reported[path, position] = None
         _log.error(
-            "%s is corrupt and not served from byte %d of %s on: %s; follow this partition's other "
-            "messages, or the repair guide",
+            "%s is corrupt and not served from byte %d of %s on: %s; if no later message reports a "
+            "repair of this partition, stop the broker and run `barnabas doctor`",
             partition.log.name, position, path, corruption,
         )  # fmt: skip
 

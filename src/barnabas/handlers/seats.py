@@ -14,7 +14,10 @@ _CROWDED_US = 1000
 
 
 class Seats:
-    """The seats of one API. The tasks of one connection share a seat, as they may wait for each other."""
+    """Counts the connections that run a long request of one API. A *seat* is the permission to run one.
+
+    The tasks of one connection share a seat, because they may wait for each other.
+    """
 
     __slots__ = ("_seated", "_waiting", "now_us")
 
@@ -32,7 +35,10 @@ class Seats:
         return connection in self._seated
 
     def try_take(self, connection: Hashable, task: Hashable) -> bool:
-        """Seat a task if its connection has a seat or one is free; return whether it is seated."""
+        """Return whether a task may run now, and if so count it as running.
+
+        It may run if its connection already runs a long request, or if fewer than the limit of others do.
+        """
         if connection not in self._seated and len(self._seated) >= LONG_REQUESTS_MAX:
             return False
         self._seated.setdefault(connection, set()).add(task)

@@ -134,7 +134,7 @@ def check_quorum(quorum: Quorum, voters: Iterable[int], node_id: int) -> None:
     if ids and ids != [node_id]:
         raise MetadataError(
             f"the metadata belongs to a quorum of the voters {ids}; this broker runs alone as node {node_id} "
-            "and cannot join one: remove the other voters (kafka-metadata-quorum remove-controller) before"
+            "and cannot join one: remove the other voters (kafka-metadata-quorum remove-controller) first"
         )
 
 

@@ -160,7 +160,7 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
         size: int = module.decompress_into(data, output)
     except _cramjam().DecompressionError as error:
         if str(error) == _BUFFER_FULL and size_max > bytes_max:
-            raise DecompressedTooLargeError(f"unpacks to more than {bytes_max} bytes") from None
+            raise DecompressedTooLargeError(f"the records unpack to more than {bytes_max} bytes") from None
         raise DecodeError(f"malformed compressed records: {error}") from None
     del output[size:]
     return output
@@ -168,7 +168,7 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
 
 def _decode_plain(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
     if len(data) > bytes_max:
-        raise DecompressedTooLargeError(f"{len(data)} bytes, {bytes_max} are allowed")
+        raise DecompressedTooLargeError(f"the records have {len(data)} bytes; the limit is {bytes_max}")
     return data, True
 
 
@@ -204,7 +204,7 @@ def _inflate_member(data: bytes, position: int, output: bytearray, bytes_max: in
         except zlib.error as error:
             raise DecodeError(f"malformed compressed records: {error}") from None
         if len(output) + len(inflated) > bytes_max:
-            raise DecompressedTooLargeError(f"unpacks to more than {bytes_max} bytes")
+            raise DecompressedTooLargeError(f"the records unpack to more than {bytes_max} bytes")
         output += inflated
         crc = zlib.crc32(inflated, crc)
         position += len(piece) - len(inflater.unused_data)
@@ -258,12 +258,14 @@ def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
     """Return all zstd frames decompressed, and whether there is just one, which all clients can read."""
     size_max, window, is_single, is_truncated = zstd_frames(data)
     if window > max(bytes_max, _ZSTD_WINDOW_BYTES_FREE):
-        raise DecompressedTooLargeError(f"zstd window of {window} bytes, {bytes_max} are allowed")
+        raise DecompressedTooLargeError(f"zstd needs a window of {window} bytes; the limit is {bytes_max}")
     cramjam = _cramjam()
     if not is_truncated:
         return _decompress_into(cramjam.zstd, data, size_max, bytes_max), is_single
     if size_max > bytes_max:
-        raise DecompressedTooLargeError(f"may unpack to {size_max} bytes, {bytes_max} are allowed")
+        raise DecompressedTooLargeError(
+            f"the records may unpack to {size_max} bytes; the limit is {bytes_max}"
+        )
     output = cramjam.Buffer()  # unlike a bytearray, it records how much was written before an error
     try:
         cramjam.zstd.decompress_into(data, output)
@@ -287,7 +289,7 @@ def _decode_snappy(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
         chunks, is_portable = [(0, len(data), snappy_block_size(data))], True
     total = sum(size for _, _, size in chunks)
     if total > bytes_max:
-        raise DecompressedTooLargeError(f"unpacks to {total} bytes, {bytes_max} are allowed")
+        raise DecompressedTooLargeError(f"the records unpack to {total} bytes; the limit is {bytes_max}")
     output = bytearray(total)
     target = memoryview(output)
     written = 0

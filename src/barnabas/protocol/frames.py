@@ -72,7 +72,9 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
     except KeyError:
         raise DecodeError(f"request header: unknown API key {api_key}") from None
     except FAULTS as fault:
-        raise DecodeError(f"request header in {len(frame)} bytes: {fault_reason(fault)}") from None
+        raise DecodeError(
+            f"cannot read the request header in a frame of {len(frame)} bytes: {fault_reason(fault)}"
+        ) from None
     return RequestHeader(api_key, api_version, correlation_id, client_id, position)
 
 
@@ -135,7 +137,9 @@ def decode_response_header(frame: memoryview, api_key: int, api_version: int) ->
         if api_version >= FLEXIBLE_FROM[api_key] and api_key != _API_VERSIONS:
             position = _skip_tags(frame, position)
     except FAULTS as fault:
-        raise DecodeError(f"response header in {len(frame)} bytes: {fault_reason(fault)}") from None
+        raise DecodeError(
+            f"cannot read the response header in a frame of {len(frame)} bytes: {fault_reason(fault)}"
+        ) from None
     return correlation_id, position
 
 

@@ -21,7 +21,7 @@ def check_record_sizes(section: Buffer, bytes_max: int, position: int = 0, end: 
         size, position = decode_varint(section, position, end)
         if size > bytes_max:
             raise RecordTooLargeError(
-                f"record of {size} bytes, max.decompressed.message.bytes is {bytes_max}"
+                f"a record has {size} bytes, but max.decompressed.message.bytes is {bytes_max}"
             )
         position += max(size, 0)
 

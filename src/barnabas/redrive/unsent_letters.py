@@ -126,7 +126,7 @@ def count_unsent(
             progress = store.load(partition)
             for record in _unaborted(cluster, topic, partition, span):
                 if time.monotonic() > deadline_s:
-                    raise ClientError("that takes too long; use the command line")
+                    raise ClientError("counting them takes too long; use the command line")
                 sent_to = _destinations(progress.sent, record)
                 if _proven(store, progress, sent_to, record.offset):
                     continue

@@ -533,7 +533,8 @@ class HostedPartitions:
             return
         raise ApiError(
             ErrorCode.KAFKA_STORAGE_ERROR,
-            f"it is in the directory with directory.id {uuid_text(directory)}, which is none of log.dirs",
+            f"it is assigned to the log directory with directory.id {uuid_text(directory)}, but no directory "
+            "in log.dirs has that id",
         )
 
     def _open_log(self, topic: TopicImage, number: int, config: LogConfig, *, is_new: bool) -> Log:

@@ -79,7 +79,8 @@ class ClientSecurity:
         has_kerberos = any(one in options for one in ("useKeyTab", "useTicketCache"))
         if not (named or has_kerberos or get("sasl.kerberos.service.name")):
             raise SecurityConfigError(
-                "set sasl.mechanism; its default, GSSAPI, needs the settings of Kerberos"
+                "set sasl.mechanism, such as PLAIN or SCRAM-SHA-256; its default, GSSAPI, needs "
+                "sasl.kerberos.service.name, or useKeyTab or useTicketCache in sasl.jaas.config"
             )
         return cls(tls, _credentials(mechanism, get, options), tuple(unused))
 

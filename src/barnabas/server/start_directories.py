@@ -108,7 +108,8 @@ class StartDirectories:
             if len(self._logs.directories) > 1 and image.metadata_version < DIRECTORIES_SINCE:
                 raise MetadataError(
                     "several log directories need metadata.version 3.7-IV2 or later, or the controller could "
-                    "not move the leaders of a failed one; raise it with kafka-features upgrade, or use one"
+                    "not move the leaders of a failed one; raise it with kafka-features upgrade, or use "
+                    "only one directory"
                 )
             return  # `cluster/admission.py` decides about missing data
         if not directory_check.used_here_last(self._logs.locks, known.broker_epoch if known else -1):

@@ -264,7 +264,7 @@ def _only_batch(frame: memoryview, api_version: int) -> BatchHeader:
         raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"unknown compression type id {codec_id}")
     if api_version < _ZSTD_VERSION_MIN and codec_id == Codec.ZSTD:
         raise ApiError(
-            ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"zstd needs Produce v7, this is v{api_version}"
+            ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"zstd needs Produce v7, but this is v{api_version}"
         )
     if (
         len(frame) > length + LOG_OVERHEAD_BYTES
@@ -294,18 +294,18 @@ def _check_header(
     invalid = ErrorCode.INVALID_RECORD
     size_bytes = header.batch_length + LOG_OVERHEAD_BYTES
     if header.base_offset != 0:
-        raise ApiError(invalid, f"base offset is {header.base_offset}, a producer's is 0")
+        raise ApiError(invalid, f"base offset is {header.base_offset}, but a producer must send 0")
     if size_bytes > rules.max_message_bytes:
         raise ApiError(
             ErrorCode.MESSAGE_TOO_LARGE,
-            f"batch of {size_bytes} bytes, max.message.bytes is {rules.max_message_bytes}",
+            f"the batch has {size_bytes} bytes, but max.message.bytes is {rules.max_message_bytes}",
         )
     if crc32c(frame[ATTRIBUTES_POSITION:size_bytes], 0) != header.crc:
         raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"checksum {header.crc:#010x} does not match the batch")
     if header.last_offset_delta < 0:
-        raise ApiError(invalid, f"last offset delta is {header.last_offset_delta}")
+        raise ApiError(invalid, f"invalid last offset delta {header.last_offset_delta}")
     if header.records_count <= 0:
-        raise ApiError(invalid, f"records count is {header.records_count}")
+        raise ApiError(invalid, f"invalid record count {header.records_count}")
     if header.records_count != header.last_offset_delta + 1:
         raise ApiError(invalid, f"{header.records_count} records in offsets 0 to {header.last_offset_delta}")
     if header.attributes & CONTROL_BIT and origin is AppendOrigin.CLIENT:
@@ -355,7 +355,8 @@ def _rewritten(
     if size_bytes > rules.max_message_bytes:
         raise ApiError(
             ErrorCode.MESSAGE_TOO_LARGE,
-            f"batch of {size_bytes} bytes as stored, max.message.bytes is {rules.max_message_bytes}",
+            f"the batch would be stored as {size_bytes} bytes, "
+            f"but max.message.bytes is {rules.max_message_bytes}",
         )
     header = BatchHeader._make(fields)
     header = header._replace(

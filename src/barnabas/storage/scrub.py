@@ -250,6 +250,10 @@ def _correct_aborts(
 
 
 def _announce(source: Log, segment: LogSegment, what: str) -> None:
-    log.warning("%s of %s does not fit its batches; rebuilding it", what, segment.path(LOG_SUFFIX))
+    log.warning(
+        "%s of %s is corrupt, but the records are intact; rebuilding the index",
+        what,
+        segment.path(LOG_SUFFIX),
+    )
     source.watch.notify()
     source.is_idle = False

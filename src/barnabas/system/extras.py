@@ -26,6 +26,10 @@ def install_hint(extra: str) -> str:
     found = (re.fullmatch(rf"(.+?) *; *extra *== *['\"]{extra}['\"]", line) for line in declared)
     # Without metadata, this is a checkout on PYTHONPATH.
     packages = [one[1] for one in found if one] or [f"{Path(__file__).parents[3]}[{extra}]"]
+    if re.fullmatch(r"(archive|builds|environments)-v\d+", Path(sys.prefix).parent.name):
+        # This environment is in uv's cache, where other commands share it, so nothing may be installed there.
+        options = shlex.join(word for package in packages for word in ("--with", package))
+        return f"the {extra} extra: add {options} after uvx or uv run"
     return f"the {extra} extra: {shlex.join([*_installer(), *packages])}"
 
 

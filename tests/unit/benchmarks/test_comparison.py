@@ -114,7 +114,7 @@ def test_the_readme_gets_warm_rows_with_spreads_intervals_and_the_worst_loss(tmp
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
     assert "| Java producer and consumer group" not in after
     assert "consumer group, records/s | 3,000 ±148% | 1,000 ±0% | 3.00 (0.10 to 9.00) |" in after
-    assert after.count("one run | 7 s | never |  |") == 1
+    assert "| 7 s | never |" not in after
     worst = "Our worst result: synced Produce of one record, 16 producers, requests/s"
     assert f"| {worst} | 500 ±0% | 1,000 ±0% | 0.50 |" in after
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
@@ -259,7 +259,6 @@ def test_a_program_that_the_run_lacks_keeps_its_published_table_with_one_note(tm
         assert page.count(OTHER_RUN) == 1
         assert "the second scrub" in page
         assert "the first" not in page
-        assert "one run | 7 s | never |" in (tmp_path / "README.md").read_text()
 
 
 def test_a_compacted_log_must_have_exactly_the_latest_records():

@@ -15,7 +15,8 @@ class Pace(NamedTuple):
 
     Attributes:
         gap_ms: the usual time without a commit while records wait.
-        delay_ms: how old even the newest record of a commit is, as in a retry topic or a backlog.
+        delay_ms: the usual age of the newest record that a commit covers. It is high for a member that
+            reads a retry topic or a backlog.
     """
 
     gap_ms: int

@@ -32,7 +32,7 @@ def handle(
     if request.transactional_id == "":
         raise ApiError(ErrorCode.INVALID_REQUEST, "the transactional id is empty")
     if (request.producer_id == _NONE) != (request.producer_epoch == _NONE):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "producer id and epoch go together")
+        raise ApiError(ErrorCode.INVALID_REQUEST, "give both a producer id and an epoch, or neither")
     if request.transactional_id is None:
         return _response(
             ProducerIdAndEpoch(producer_id=context.services.producer_ids.next_id(), producer_epoch=0)

@@ -66,7 +66,9 @@ def admit(
     headers = {position: header for position in transactional if (header := _header(partitions[position]))}
     producers = {(header.producer_id, header.producer_epoch) for header in headers.values()}
     if len(producers) > 1:
-        raise ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING, "records of transactions of several producers")
+        raise ApiError(
+            ErrorCode.INVALID_PRODUCER_ID_MAPPING, "a request cannot hold transactions of several producers"
+        )
     if not producers:
         append({})
         return

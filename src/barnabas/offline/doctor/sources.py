@@ -124,8 +124,8 @@ def downloaded_losses(
         inside = (one for one in segments if one.base_offset in lost and one.end_offset - 1 in lost)
         if sum(one.size for one in inside) > SEGMENT_BYTES_MAX:
             raise CannotRepairError(
-                f"the remote tier has more of what {target.name} lacks than fits a segment. Move its "
-                "directory away, and repair with --remote-url: it then needs only the newest remote segment"
+                f"{target.name} lacks more records than fit into one segment. Move its directory away, and "
+                "repair with --remote-url, which then copies only the newest remote segment"
             )
     folder = f"{os.path.dirname(target.path)}/{delete_name(target.key, os.urandom(16).hex())}"
     disk.make_dir(folder)

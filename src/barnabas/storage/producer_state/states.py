@@ -240,7 +240,7 @@ class ProducerStates:
         if epoch < state.epoch:
             raise ApiError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
-                f"producer {producer_id} has epoch {epoch}, known is {state.epoch}",
+                f"producer {producer_id} has epoch {epoch}, but the current epoch is {state.epoch}",
             )
         if state.txn_first_offset is not None and not head.is_transactional:
             raise ApiError(
@@ -292,7 +292,8 @@ class ProducerStates:
         if marker.coordinator_epoch < state.coordinator_epoch:
             raise ApiError(
                 ErrorCode.TRANSACTION_COORDINATOR_FENCED,
-                f"coordinator epoch {marker.coordinator_epoch}, known is {state.coordinator_epoch}",
+                f"the marker has coordinator epoch {marker.coordinator_epoch}, "
+                f"but the current epoch is {state.coordinator_epoch}",
             )
 
     # Applying ----------------------------------------------------------------------------------
