@@ -1,5 +1,7 @@
 """Coordinators act only on committed records and survive the loss of their broker (R18-R20)."""
 
+from functools import partial
+
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
@@ -124,3 +126,16 @@ def test_a_write_of_the_next_transaction_waits_for_the_previous_marker_and_then_
         assert not early
     stage.run_until(lambda: early)
     assert requests.result(early[0]).error_code == E.NONE
+
+
+def test_each_of_many_transactions_in_a_row_waits_for_the_previous_marker(stage):
+    ids = begin(stage)
+    for _ in range(10):
+        with stage.holding(3, 1, ApiKey.WRITE_TXN_MARKERS):
+            ids["producer_epoch"] = stage.ask(3, m.EndTxnRequest(committed=True, **ids)).producer_epoch
+            producer = {name: ids[name] for name in ("producer_id", "producer_epoch")}
+            batch = build_batch([b"b"], base_sequence=0, is_transactional=True, **producer)
+            early = stage.send(1, requests.produce(stage.topic_id, 0, batch, transactional_id="t"))
+            stage.run_for(30)
+        stage.run_until(partial(bool, early))
+        assert requests.result(early[0]).error_code == E.NONE

@@ -281,3 +281,13 @@ def test_a_coordinator_below_min_isr_gives_an_unknown_producer_a_retriable_error
         stage.stop(node_id)
     stage.run_for(300)
     assert stage.result(leader, request).error_code == E.COORDINATOR_NOT_AVAILABLE
+
+
+@pytest.mark.parametrize("followers", [0, 1, 2])
+def test_r23_a_failing_leader_gives_way_if_another_replica_is_in_sync(stage, followers):
+    for node_id in (2, 3)[followers:]:
+        stage.stop(node_id)
+    stage.run_for(100)
+    stage.replica(1).give_way("a test")
+    stage.run_for(1000)
+    assert stage.state.leader == (2 if followers else 1)

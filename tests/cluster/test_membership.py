@@ -153,3 +153,11 @@ def test_a_controller_whose_metadata_version_is_too_old_is_named_as_such(stage, 
         stage.start(4, initial_broker_registration_timeout_ms=3000)
     assert "CLUSTER_ID" not in str(raised.value)
     assert "unreachable" not in str(raised.value)
+
+
+def test_a_heartbeat_that_gets_no_response_is_repeated_before_the_session_ends():
+    with Stage(broker_session_timeout_ms=3000, controller_socket_timeout_ms=30_000) as stage:
+        stage.create()
+        stage.services(3).controller.quorum.channel("heartbeat")._link.requests.is_silent = True
+        stage.run_for(6000)
+        assert (stage.image.brokers[3].fenced, stage.state.partition_epoch) == (False, 0)

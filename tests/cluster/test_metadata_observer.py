@@ -244,3 +244,14 @@ def test_a_named_leader_comes_before_stale_bootstrap_addresses_if_advertised_one
     assert (
         script.fetched([node], error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER, current_leader=leader)[0] == "new"
     )
+
+
+def test_a_wait_for_the_current_image_ends_with_the_last_committed_record(script):
+    results, fetched = [], script.send.call_args.args[2]
+    script.observer._quorum.connector.call_later = mock.Mock()  # so that no timeout ends the wait
+    script.observer.catch_up(results.append)
+    script.fetched(high_watermark=1)
+    assert results == []
+    data = m.FetchResponsePartitionData(records=topic("one", 0, 1), high_watermark=1)
+    fetched(m.FetchResponse(responses=[m.FetchResponseFetchableTopicResponse(partitions=[data])]))
+    assert results == [True]

@@ -10,6 +10,7 @@ from barnabas.admin_socket import local_fetches
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
 from barnabas.cluster.membership import Membership
+from barnabas.cluster.replica_fetcher import ReplicaFetcher
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.config.settings import load_settings
@@ -20,6 +21,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
+from barnabas.sim.clock import ManualClock
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from harness.batches import build_batch
 from harness.cluster import topic_request
@@ -396,3 +398,34 @@ def test_r20_a_transaction_stays_prepared_when_its_coordinators_markers_are_fenc
     coordinated.run_for(1000)
     (found,) = coordinated.ask(3, m.DescribeTransactionsRequest(transactional_ids=["t"])).transaction_states
     assert found.transaction_state == "PrepareCommit"
+
+
+def test_r2_after_an_idle_time_a_follower_has_the_whole_lag_time(stage):
+    """Whenever the first write comes, relative to the leader's periodic check."""
+    follower = stage.replica(1).replica_set.followers[3]
+    stage.run_for(LAG_MS)
+    for _ in range(40):
+        stage.run_for(LAG_MS // 10)
+        assert follower.last_caught_up_ms >= stage.now_ms
+
+
+def test_r16_traffic_in_the_isr_uses_up_the_throttle_for_one_quota_window(stage):
+    source, clock = Mock(), ManualClock()
+    source.broker_configs().value.return_value = 1000, None
+    source.image.config.return_value = {"leader.replication.throttled.replicas": "*"}
+    throttle = ReplicationThrottle("leader", source, load_settings(), clock)
+    for _ in range(100):
+        throttle.count(TOPIC, 0, 500)
+    held = []
+    for _ in range(2):
+        clock.advance_ms(9000)
+        held.append(throttle.holds_back(stage.replica(1), 4))
+    assert held == [True, False]
+
+
+def test_r27_a_batch_at_the_expected_offset_needs_no_confirmation(stage, monkeypatch):
+    grants = type(stage.services(2).replicas.grants)
+    monkeypatch.setattr(grants, "append_fetched", lambda *_: 0)  # so that Python appends the batches
+    monkeypatch.setattr(ReplicaFetcher, "_confirm_gap", confirm := Mock(return_value=()))
+    assert [stage.produce(*[b"v"] * 300), stage.produce(b"b")] == [E.NONE] * 2
+    assert not confirm.called

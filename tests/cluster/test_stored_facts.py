@@ -12,7 +12,7 @@ from barnabas.metadata.snapshot_records import DIRECTORIES_SINCE
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import StartError
-from harness.cluster import CLUSTER_ID
+from harness.cluster import CLUSTER_ID, topic_request
 from tests.cluster import requests
 from tests.cluster.simulator import Link
 from tests.cluster.stage import TOPIC, Stage
@@ -157,6 +157,17 @@ def test_a_broker_registers_its_directories_once_the_metadata_version_has_them(s
     after = stage.image.brokers[4]
     assert list(after.log_dirs) == [read_meta_properties(stage.disks[4], "/data").directory_id]
     assert (after.broker_epoch, after.fenced) == (before.broker_epoch, False)
+
+
+def test_a_broker_reports_its_replicas_directories_once_it_has_registered_them(stage):
+    newest = stage.image.metadata_version
+    set_metadata_version(stage, DIRECTORIES_SINCE - 1)
+    stage.start(4)
+    stage.ask(4, topic_request("old", [(4,)]))
+    stage.run_for(500)
+    set_metadata_version(stage, newest)
+    stage.run_for(3000)
+    assert stage.image.partition("old", 0).directories == tuple(stage.image.brokers[4].log_dirs)
 
 
 def test_several_directories_are_refused_while_the_metadata_version_lacks_them(stage):

@@ -10,6 +10,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in
 from tests.cluster import requests
+from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, Stage, values_of
 from tests.damage.operator import advice, copy_again, doctor, follow
 from tests.damage.replicas import (
@@ -230,6 +231,22 @@ def test_r26_a_leader_that_cannot_write_its_repair_hands_over_unless_writes_woul
         stage.run_for(8000)
         assert (stage.state.leader, set(stage.state.isr)) == (2 if 3 in others else 1, {1, *others})
         assert stage.replica(1).log.directory.online
+
+
+def test_r26_a_leader_whose_handover_does_not_reach_the_controller_serves_consumers_again(caplog):
+    with filled() as stage, stage.holding(1, CONTROLLER, ApiKey.ASSIGN_REPLICAS_TO_DIRS):
+        corrupt(stage, 1, 4)
+
+        def refuse(what, path):
+            if what == "write" and path.endswith(f"{0:020d}.log"):
+                raise OSError(errno.EIO, "Input/output error", path)
+
+        stage.disks[1].on_operation = refuse
+        scrub(stage, 1)
+        stage.run_until(lambda: "hands over" in caplog.text)
+        assert stage.fetch(1, 20).error_code == E.NOT_LEADER_OR_FOLLOWER
+        stage.run_for(4000)
+        assert (stage.state.leader, stage.fetch(1, 20).error_code) == (1, E.NONE)
 
 
 def test_r26_a_new_follower_that_cannot_pass_a_batch_makes_the_leader_check_it():

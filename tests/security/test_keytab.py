@@ -43,6 +43,12 @@ def test_a_file_without_such_keys_is_refused(content):
         keys_of(content, KAFKA)
 
 
+@pytest.mark.parametrize("service", [b"http", b"web"])
+def test_another_services_key_does_not_replace_a_missing_one(service):
+    with pytest.raises(OSError, match="No key table entry found for kafka/host@CORP"):
+        keys_of(keytab(entry([b"CORP", service, b"host"], b"1")), KAFKA)
+
+
 def test_a_damaged_keytab_gives_no_other_principals_key():
     chance, found = random.Random(1), 0
     for _ in range(3000):

@@ -23,6 +23,10 @@ def test_a_new_member_gets_member_id_required_with_an_id(driver: ClassicDriver) 
     assert driver.group.state is ClassicGroupState.EMPTY
 
 
+def test_version_4_is_the_first_with_member_id_required(driver: ClassicDriver) -> None:
+    assert driver.join(version=4).error is ErrorCode.MEMBER_ID_REQUIRED
+
+
 def test_before_version_4_a_new_member_joins_without_member_id_required(driver: ClassicDriver) -> None:
     answer = driver.join(version=3)
     assert answer.is_waiting

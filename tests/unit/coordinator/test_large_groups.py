@@ -254,3 +254,14 @@ def test_stream_threads_settle_although_their_targets_need_a_batch_of_their_own(
     with_targets = [one for one in batches if "TargetAssignmentMember" in one and "MemberMetadata" not in one]
     assert with_targets
     assert not any("CurrentMemberAssignment" in one for one in with_targets)
+
+
+def test_the_heartbeat_of_a_settled_share_member_writes_nothing(broker):
+    share_beat(broker, "a", ["t1"])
+    for _ in range(3):
+        share_beat(broker, "a")
+    assert share_group(broker).members["a"].assigned
+    log = broker.services.replicas.partitions.by_name["__consumer_offsets", 0].log
+    before = log.log_end_offset
+    share_beat(broker, "a")
+    assert log.log_end_offset == before

@@ -93,3 +93,15 @@ def test_sticky_assignments_are_complete_separate_balanced_and_stable(seed):
         for name in before.keys() & targets.keys():
             kept = before[name].active & targets[name].active
             assert len(kept) >= min(len(before[name].active), len(tasks) // len(processes))
+
+
+@pytest.mark.parametrize(("tasks", "replicas", "members"), [(6, 1, 3), (4, 2, 4), (6, 2, 6), (12, 1, 4)])
+def test_standbys_stay_where_they_are_and_a_new_member_gets_its_share(tasks, replicas, members):
+    def assign(count, before):
+        specs = {f"m{n}": TaskMemberSpec(f"p{n}", before.get(f"m{n}", NO_TASKS), {}) for n in range(count)}
+        return assign_sticky(specs, {"0": tasks}, {"0"}, replicas)
+
+    targets = assign(members, assign(members - 1, {}))
+    loads = [len(one.active) + len(one.standby) for one in targets.values()]
+    assert max(loads) - min(loads) <= 1
+    assert assign(members, targets) == targets

@@ -125,6 +125,13 @@ def test_adding_a_partition_that_is_already_in_the_transaction_writes_no_record(
     assert len(transactions.history()) == before
 
 
+def test_a_partition_that_is_added_again_beside_a_new_one_stays_in_the_transaction() -> None:
+    transactions = Transactions()
+    who = transactions.begun(P0)
+    assert transactions.add(who, [P0, P1]).reply is ErrorCode.NONE
+    assert transactions.metadata().partitions == {P0, P1}
+
+
 def test_partitions_of_an_unknown_id_or_another_producer_are_refused() -> None:
     transactions = Transactions()
     assert transactions.add(producer(1, 0)).error == "INVALID_PRODUCER_ID_MAPPING"
