@@ -94,6 +94,12 @@ def test_a_producer_without_keys_passes_although_it_never_chooses_a_new_partitio
     assert (found.code, "not exercised" in found.output) == (0, True), found.output
 
 
+def test_old_timestamps_that_the_broker_replaces_are_not_named(tmp_path):
+    test = HAS_EVENTS.replace('("events")', '("events", config={"message.timestamp.type": "LogAppendTime"})')
+    found = explore(tmp_path, SENDS, test, "2018", "late_response")
+    assert (found.code, "over a day old" in found.output) == (0, False), found.output
+
+
 @pytest.mark.parametrize("variant", ["2018", "now"])
 def test_old_timestamps_are_named_with_the_repeat_that_they_cause(tmp_path, variant):
     found = explore(tmp_path, SENDS, HAS_EVENTS, variant, "requests")
@@ -147,8 +153,10 @@ def test_it(kafka_broker, tmp_path):
 LINE = "missing,topic=events,fault=refuse_output"
 
 
-def test_a_gateway_that_reports_a_bad_record_differs_and_gets_a_line_to_paste(tmp_path):
-    found = explore(tmp_path, GATEWAY, POSTS, "correct", "refuse_output")
+@pytest.mark.parametrize("teardown_s", [0, 5])
+def test_a_gateway_that_reports_a_bad_record_differs_and_gets_a_line_to_paste(tmp_path, teardown_s):
+    test = POSTS.replace("== 200", f"== 200, time.sleep({teardown_s})")
+    found = explore(tmp_path, GATEWAY, test, "correct", "refuse_output")
     assert (found.findings, found.acceptances) == ([], [LINE]), found.output
 
 
@@ -160,6 +168,17 @@ def test_a_gateway_that_blames_the_record_for_every_failure_stays_red(tmp_path, 
     assert (found.code, is_named) == (int(variant == "400"), variant == "400"), found.output
 
 
-def test_a_gateway_that_answers_200_for_a_refused_record_stays_red(tmp_path):
-    found = explore(tmp_path, GATEWAY, POSTS, "200", "refuse_output", LINE)
+CHECKS = {
+    "three posts": POSTS,
+    "one post": POSTS.replace('"/a", "/b", "/c"', '"/a",').replace("== 3", "== 1"),
+    "waits after each": POSTS.replace(
+        "== 200\n",
+        '== 200\n        kafka_broker.wait_for_records("events", " abc".index(path[1]), timeout=1)\n',
+    ),
+}
+
+
+@pytest.mark.parametrize("test", CHECKS)
+def test_a_gateway_that_answers_200_for_a_refused_record_stays_red(tmp_path, test):
+    found = explore(tmp_path, GATEWAY, CHECKS[test], "200", "refuse_output", LINE)
     assert (found.findings, found.code) == ([("refuse_output", "lost")], 1), found.output

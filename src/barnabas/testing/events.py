@@ -13,7 +13,7 @@ Kind = Literal[
     "call held", "called", "call failed", "call unanswered", "unreachable",
     "declared", "exited", "test ended", "backlog", "settled", "stalled", "still working",
     "started", "lifted", "reading", "observed", "unobserved", "traced", "quoted",
-    "probed", "no replica", "no input",
+    "probed", "no replica", "no input", "looked",
 ]  # fmt: skip
 
 Moment = Literal["", "before", "working", "held", "released", "after"]
@@ -169,6 +169,11 @@ class Event:
     @property
     def place(self) -> tuple[str, int]:
         return self.topic, self.partition
+
+    @property
+    def is_read(self) -> bool:
+        """Whether a client or one of the test's helper methods has asked for a topic's records."""
+        return self.kind == "looked" or self.api in ("ListOffsets", "Fetch")
 
     def stored_fields(self) -> dict[str, object]:
         """Return the event's fields as they are written to the history file."""

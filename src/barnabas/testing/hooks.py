@@ -90,6 +90,11 @@ class Hooks:
         if journal := self.calls.journal:
             journal.write(event)
 
+    def note_look(self, topic: str) -> None:
+        """Record that the test has read a topic. That matters only for a service without Kafka input."""
+        if (journal := self.calls.journal) and not journal.has_input:
+            journal.write(Event(kind="looked", topic=topic))
+
     def running_services(self) -> list[Service]:
         """Return the services that the test started with `service` and has not stopped."""
         return [service for service in self.services if not service._is_stopped.is_set()]

@@ -683,6 +683,7 @@ class KafkaBase:
         """
         self._use_topic("topic", topic)
         read_committed = arguments.flag("read_committed", read_committed)
+        self.hooks.note_look(topic)
         with self._client() as client:
             if arguments.flag("missing_ok", missing_ok) and inspection.missing_topic(topic, client):
                 return []
@@ -702,7 +703,10 @@ class KafkaBase:
             found[:] = inspection.read(client, topic, {})
             return len(found) < count and f"{topic!r} has {len(found)} of {count} records"
 
-        self._wait(missing, timeout)
+        try:
+            self._wait(missing, timeout)
+        finally:
+            self.hooks.note_look(topic)
         self._read_early()
         return found
 

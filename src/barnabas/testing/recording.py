@@ -293,7 +293,9 @@ class Recorder:
                 kind: Kind = "refused" if event.kind == "stored" else "commit refused"
                 self.write(replace(event, kind=kind, detail="", error=error))
             else:
-                self.write(replace(event, offset=getattr(result, "base_offset", event.offset)))
+                is_restamped = getattr(result, "log_append_time_ms", -1) >= 0
+                offset = getattr(result, "base_offset", event.offset)
+                self.write(replace(event, offset=offset, detail="" if is_restamped else event.detail))
 
     def _deliver(
         self,

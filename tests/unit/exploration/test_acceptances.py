@@ -108,7 +108,7 @@ def test_errors_that_are_accepted_after_a_failure_are_not_accepted_for_valid_inp
 
 def test_missing_data_is_offered_as_a_loss_and_not_at_all_if_the_test_failed(tmp_path):
     def run_of(fault):
-        sent = "fault @, exited, test_ended +10" if fault else "store a1 b2 is_service=1"
+        sent = "fault @, exited, looked @, test_ended" if fault else "store a1 b2 is_service=1"
         return Outcome(bool(fault), fault and failure, histories=[history(f"declared @, {sent}, settled")])
 
     failure = None

@@ -110,7 +110,7 @@ def test_a_row_without_its_record_is_lost_in_a_service_without_input(run, expect
     steps = f"{WITHOUT_INPUT}, fault @, {run}, settled"
     assert ending("refuse_output,topic=invoices", steps, PAYS).startswith(expected)
     if expected != "safe" and ">outbox" not in run:
-        waited = steps.replace("settled", "test_ended +10, settled")
+        waited = steps.replace("settled", "looked @, test_ended, settled")
         assert ending("refuse_output,topic=invoices", waited, PAYS, has_failed=True).startswith("lost")
 
 

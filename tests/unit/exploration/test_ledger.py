@@ -88,9 +88,9 @@ def test_a_producer_is_not_taken_for_the_test_because_its_reader_has_a_fixed_gro
     ]
 
 
-@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "differs")])
-def test_a_refused_record_is_lost_if_the_failed_test_waited_for_it(wait, expected):
-    run = f"declared @, fault, refuse a1, test_ended +{wait}, settled"
+@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "lost")])
+def test_a_missing_record_with_a_failed_test_is_lost_however_long_that_waited(wait, expected):
+    run = f"declared @, fault, refuse a1, looked @, test_ended +{wait}, settled"
     assert ending(REFUSE, run, f"declared @, {PRODUCER}", has_failed=True).startswith(expected)
 
 
@@ -282,7 +282,7 @@ def test_the_consumer_of_a_service_that_only_produces_is_the_tests():
 
 @pytest.mark.parametrize("run", ["fault, refuse a1", "store a1, fault, refuse b2"])
 def test_a_producer_that_is_stuck_at_a_refusal_and_fails_its_test_has_a_finding(run):
-    steps = f"declared @, {run}, test_ended +10, settled"
+    steps = f"declared @, {run}, looked @, test_ended +10, settled"
     assert ending(REFUSE, steps, "declared @, store a1, store b2", has_failed=True) == "lost"
 
 

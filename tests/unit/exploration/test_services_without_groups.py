@@ -36,7 +36,7 @@ def test_a_consumer_that_assigns_its_partitions_is_crashed_and_deployed():
 @pytest.mark.parametrize(
     ("base", "scope", "kinds"),
     [
-        (ASSIGNS.replace(" is_service=1", ""), {}, ["crash", "deploy"]),
+        (ASSIGNS.replace(" is_service=1", ""), {}, ["crash"]),
         (ASSIGNS.replace("commit 2, ", ""), {}, ["crash"]),
         (ASSIGNS.replace("commit 2, ", ""), {"kinds": ["refuse_output"]}, []),
         (ASSIGNS.replace("commit 2, ", ""), {"topics": ["invoices"]}, []),
@@ -81,8 +81,12 @@ GATEWAY = "declared @, store a1, store b2, store c3, test_ended, settled"
         ("store a1, store b2, fault @, refuse c3, test_ended", "differs"),
         ("fault @, refuse a1 b2, test_ended", "differs"),
         ("fault @, refuse a1, store b2, store c3, test_ended", "lost"),
-        ("fault @, refuse a1 b2 c3, test_ended", "lost"),
-        ("fault @, refuse a1, test_ended +10", "lost"),
+        ("fault @, refuse a1 b2 c3, looked @, test_ended", "lost"),
+        ("fault @, refuse a1, looked @, test_ended", "lost"),
+        ("fault @, refuse a1, request @ api=ListOffsets, test_ended", "lost"),
+        ("request @ api=Fetch, fault @, refuse a1, test_ended +10", "lost"),
+        ("request @ api=Fetch, fault @, refuse a1, test_ended", "differs"),
+        ("looked @, fault @, refuse a1, test_ended +10, looked @", "differs"),
     ],
     ids=[
         "400",
@@ -90,11 +94,25 @@ GATEWAY = "declared @, store a1, store b2, store c3, test_ended, settled"
         "400 for a batch",
         "200",
         "200 without waiting",
-        "200 and the test waits",
+        "200 and the test reads",
+        "200 and a consumer starts",
+        "200 and an open consumer waits",
+        "400 beside an open consumer",
+        "400 and a slow teardown",
     ],
 )
 def test_a_gateway_loses_a_refused_record_only_if_its_test_went_on(run, expected):
     assert ending(REFUSE, f"declared @, {run}, settled", GATEWAY, has_failed=True).startswith(expected)
+
+
+@pytest.mark.parametrize("accepted", ["lost", "missing", "lost,topic=invoices", "missing,topic=invoices"])
+def test_an_accepted_loss_covers_a_record_that_the_gateway_may_have_rejected(accepted):
+    def run_of(fault):
+        failed = Outcome(True, "400", histories=[history("declared @, fault @, refuse a1, settled")])
+        return failed if fault else GATEWAY
+
+    summary, text = explored(run_of, ["refuse_output"], is_strict=True, accepted=[accepted])
+    assert (summary.why_it_fails, len(summary.findings.differing)) == ("", 2), text
 
 
 def test_only_a_service_without_input_gets_an_error_that_is_not_the_records_fault():

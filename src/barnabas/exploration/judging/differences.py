@@ -21,8 +21,8 @@ from barnabas.testing.value_hashes import field_hashes
 _Identity = Callable[[Record], object]
 _KEY: Final = attrgetter("key")
 OLD_RECORDS: Final = (
-    "Its records have timestamps that are over a day old. Retention counts from a record's timestamp, so it "
-    "would delete them early, or at once"
+    "Its records have timestamps that are over a day old. Retention by time counts from those timestamps, "
+    "so it would delete the records early, or at once"
 )
 
 
@@ -52,6 +52,8 @@ def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
             for difference in found
             if not difference.is_lacking
         ]
+    if run.has_failed and not (run.roles.groups or run.test_has_looked):  # a gateway may have answered 400
+        found = [one._replace(may_be_reported=one.how is How.MISSING) for one in found]
     is_lacking = any(difference.is_lacking for difference in found)
     return _first_of_each(found) if _has_settled(run, is_lacking=is_lacking) else []
 

@@ -34,6 +34,8 @@ _SESSION_MS_MIN: Final = 6_000
 A shorter one may only have waited for another member's next heartbeat.
 """
 
+_WAITING_MS: Final = 4_000
+
 
 @dataclass(frozen=True, kw_only=True)
 class Account:
@@ -410,6 +412,14 @@ class Ledger:
         if self.service.is_settled:
             work += (sent for topic in self.roles.readers for sent in self.topic(topic).deliveries)
         return any(event.number > end.number for event in work)
+
+    @property
+    def test_has_looked(self) -> bool:
+        """Whether the test read Kafka after the fault. A consumer that was open before must wait a while."""
+        hit, end = self.hit or self.history.events[0], self.service.test_end or self.history.events[-1]
+        reads = [one for one in self.history.events[: end.number] if one.is_read]
+        has_waited = end.time_ms - hit.time_ms > _WAITING_MS
+        return any(one.number > hit.number or (one.api == "Fetch" and has_waited) for one in reads)
 
     def name(self, general: str) -> str:
         """Return the real name of a topic or group, given its run-independent name such as `orders-*`."""

@@ -45,7 +45,6 @@ OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
 Timing decides whether a run shows only the early commit, or also a lost record.
 """
 
-_TOLD_MS: Final = 4_000  # a test that fails later than this after a fault has waited for its records
 _EXPLANATIONS: Final = (
     "expired_producer",
     "replayed",
@@ -275,18 +274,6 @@ def _as_uncertain(run: Ledger, verdict: Verdict) -> Difference | None:
     return None
 
 
-def _as_reported(run: Ledger, found: Difference) -> Difference:
-    """Mark missing output that the test may never have sent, because a gateway answered it with an error."""
-    waited_ms = run.service.test_end.time_ms - run.hit.time_ms if run.hit and run.service.test_end else 0
-    if found.how is not How.MISSING or run.roles.groups or not run.has_failed or waited_ms > _TOLD_MS:
-        return found
-    for now, due in run.beside_base():
-        sent = [batch.count for batch in run.after_hit("stored", "refused") if batch.topic == now.sink]
-        if len(sent) > 1 or (sum(sent) > 1 and len(now.rows) >= due.count):
-            return found
-    return found._replace(text=f"{found.text}. The test may have stopped at an error", may_be_reported=True)
-
-
 def _is_spread(run: Ledger) -> bool:
     return run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
 
@@ -339,7 +326,7 @@ def _clearance(
     if isinstance(loss, Violated):
         loss = loss.otherwise
     note = loss.note if isinstance(loss, Holds) else ""
-    if differences := (*uncertain, *(_as_reported(run, one) for one in differences_of(run, note))):
+    if differences := (*uncertain, *differences_of(run, note)):
         return Clearance(
             False, incomplete or differences[0].text, differences=differences, is_partial=bool(incomplete)
         )

@@ -333,11 +333,10 @@ def _gaps(base: Ledger, scope: Scope) -> Iterator[tuple[Place, str]]:
         reason = "no call to this store can be held, so a commit that precedes its rows would not show"
         yield from (((("kind", "calls"), ("target", store)), reason) for store in base.outcome.without_calls)
     sites, is_declared = _sites(base, scope), base.roles.has_listener
-    if (is_declared or sites.assigned) and not sites.readers and base.roles.seeds.intersection(sites.inputs):
-        planned = {queue[0].kind for queue in _queues(sites) if queue}
-        for kind in sorted({"crash", "deploy"}.intersection(scope.kinds) - planned):
-            lack = "makes no commit or call to stop it at" if is_declared else "nothing restarts it"
-            yield (("kind", kind),), f"the consumer joins no group, and {lack}"
+    is_due = (is_declared or sites.assigned) and not sites.readers and base.roles.seeds & set(sites.inputs)
+    if is_due and "crash" in set(scope.kinds) - {queue[0].kind for queue in _queues(sites) if queue}:
+        lack = "makes no commit or call to stop it at" if is_declared else "nothing restarts it"
+        yield (("kind", "crash"),), f"the consumer joins no group, and {lack}"
 
 
 def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[Place, str]]:

@@ -134,10 +134,12 @@ def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
         is_for_kind = "kind" in dict(acceptance.qualifiers) or acceptance.label == _ANY_DIFFERENCE
         if _needs_kind(fault, difference) and not is_for_kind:
             return False
-        label = How.REPEATED if acceptance.label == "duplicates" else acceptance.label
+        wider = {"duplicates": How.REPEATED, "lost": How.MISSING if difference.may_be_reported else "lost"}
+        label = wider.get(acceptance.label, acceptance.label)
         return label in (difference.how, _ANY_DIFFERENCE) and _agrees(acceptance, own)
     if text in CAUSES:
-        return difference.how in _REPEATS and text in ("duplicates", difference.how)
+        is_repeat = difference.how in _REPEATS and text in ("duplicates", difference.how)
+        return is_repeat or (difference.may_be_reported and text in ("lost", "missing"))
     return fault.is_covered_by(text)
 
 

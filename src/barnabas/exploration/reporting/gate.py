@@ -101,7 +101,8 @@ class Gate:
             covering = [text for text in self._accepted if covers_difference(text, fault, difference)]
             name = difference_name(fault, difference)
             self.covered += ((text, name) for text in covering)
-            new = Item(name, difference.text, bool(covering), roles=difference.roles)
+            note = ". The test may have stopped at an error" if difference.may_be_reported else ""
+            new = Item(name, difference.text + note, bool(covering), roles=difference.roles)
             new.may_be_a_limit = fault in self._findings.differing and may_be_a_limit(fault, difference)
             items.setdefault((name, new.is_accepted), new).faults.append(fault)
         return list(items.values())
