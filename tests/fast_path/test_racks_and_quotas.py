@@ -74,15 +74,15 @@ def test_a_request_quota_is_not_charged_for_the_combined_requests_of_others(monk
 
 @pytest.mark.parametrize("is_fast", [True, False])
 @pytest.mark.parametrize(
-    ("batch_bytes", "partitions"), [(16_000, 1), (16_000, 3), (11_000, 1), (1700, 1), (45_000, 1)]
+    ("sizes", "partitions"),
+    [([16_000], 1), ([16_000], 3), ([11_000], 1), ([1700], 1), ([45_000], 1), ([300, 31_000], 1)],
+    ids=str,
 )
-def test_a_consumer_gets_nine_tenths_of_its_quota_and_is_sent_no_more_than_that(
-    is_fast, batch_bytes, partitions
-):
+def test_a_consumer_gets_nine_tenths_of_its_quota_and_is_sent_no_more_than_that(is_fast, sizes, partitions):
     rate, seconds = 30_000, 100
     with running(is_fast=is_fast, segment_bytes=1 << 24) as broker:
         steady, clock = Steady(broker, partitions), broker.machine.clock
-        for _ in range(rate * (seconds + 10) // batch_bytes):
+        for batch_bytes in sizes * (rate * (seconds + 10) // sum(sizes)):
             steady.produce(value=bytes(batch_bytes))
         broker.set_quota("client-id", "app", "consumer_byte_rate", float(rate))
         request = steady.fetch_request(1, max_bytes=50 << 20)

@@ -236,7 +236,7 @@ class PendingFetch:
         context = self._context
         quota = context.fetch_quota
         if quota is not None and outcome.records_bytes and not self._params.is_from_follower:
-            trim_cut_batches(outcome, context.services.replicas.partitions.by_name)
+            trim_cut_batches(outcome, self._params.max_bytes, context.services.replicas.partitions.by_name)
         if context.log_entry is not None:
             context.log_entry.fetched(outcome)
         self.respond(outcome, 0 if quota is None else quota.charge_fetch(outcome.records_bytes))

@@ -1,7 +1,8 @@
 """Drops a response's cut last batches for a client with a quota, which would pay for bytes that it discards.
 
-Finding the cut costs a read of each batch header, so only a slice of a few batches is trimmed. In a longer
-one the cut batch is a small share. `native/fetch.c` leaves the same slices to Python.
+Finding the cut costs a read of each batch header, so a slice is trimmed only if it seems to have few
+batches, or if the response is full, as it is under a small quota. In a longer slice the cut batch is a small
+share. `native/fetch.c` leaves the same responses to Python.
 """
 
 from collections.abc import Mapping
@@ -18,7 +19,7 @@ FEW_BATCHES: Final = 16
 _HEADERS_MAX: Final = 4 * FEW_BATCHES
 
 
-def _whole_length(records: FileSlice) -> int:
+def _whole_length(records: FileSlice, *, is_full: bool) -> int:
     """Return the length of a slice's whole batches, or its own length if it is not to be trimmed."""
     whole = 0
     for _ in range(_HEADERS_MAX):
@@ -29,7 +30,7 @@ def _whole_length(records: FileSlice) -> int:
         except OSError:  # sending the slice reports it
             break
         size = LOG_OVERHEAD_BYTES + int.from_bytes(header[8:], "big") if header else 0
-        if size < HEADER_BYTES or (not whole and records.length >= FEW_BATCHES * size):
+        if size < HEADER_BYTES or (not (whole or is_full) and records.length >= FEW_BATCHES * size):
             break  # also if it is not in the page cache, because the event loop must not wait
         if whole + size > records.length:
             return whole or records.length
@@ -37,11 +38,14 @@ def _whole_length(records: FileSlice) -> int:
     return records.length
 
 
-def trim_cut_batches(outcome: FetchOutcome, hosted: Mapping[tuple[str, int], Partition]) -> None:
+def trim_cut_batches(
+    outcome: FetchOutcome, max_bytes: int, hosted: Mapping[tuple[str, int], Partition]
+) -> None:
     """Shorten the slices of a consumer's response to whole batches, and correct the counts of its bytes."""
+    is_full = outcome.records_bytes >= max_bytes
     for request, result in zip(outcome.partitions, outcome.results, strict=True):
         if isinstance(records := result.records, FileSlice):
-            cut_bytes = records.length - _whole_length(records)
+            cut_bytes = records.length - _whole_length(records, is_full=is_full)
             records.length -= cut_bytes
             outcome.records_bytes -= cut_bytes
             if partition := hosted.get((request.topic, request.partition)):

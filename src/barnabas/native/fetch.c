@@ -92,7 +92,8 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
     if (decline || PyErr_Occurred()) return PyErr_Occurred() ? NULL : Py_NewRef(decline);
     bool waits = may_wait && f->records_bytes < INT(f->params, min_bytes);
     for (Py_ssize_t i = 0; !waits && f->pay != Py_None && i < f->count; i++)
-        if (f->fetched[i].is_short_and_cut) return Py_NewRef(TEXT("quota")); /* Python trims it */
+        if (f->fetched[i].is_short_and_cut || (f->fetched[i].length && f->records_bytes >= INT(f->params, max_bytes)))
+            return Py_NewRef(TEXT("quota")); /* Python trims it */
     if (!waits && f->pay != Py_None && !drop_is(call_with(f->pay, PyLong_FromLongLong(f->records_bytes)), Py_True))
         return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("quota"));
     for (Py_ssize_t i = 0; f->response.session_id && i < f->count; i++)
