@@ -12,11 +12,12 @@ from barnabas.web.console.download import Download
 
 
 @contextmanager
-def serving(pieces):
-    """Yield the port of a server whose response is a download of `pieces()`."""
+def serving(pieces, other=None):
+    """Yield the port of a server whose response is a download of `pieces()`. `other` serves /other."""
 
     async def app(scope, receive, send):
-        await Download("orders.jsonl", pieces())(scope, receive, send)
+        respond = other if scope["path"] == "/other" else Download("orders.jsonl", pieces())
+        await respond(scope, receive, send)
 
     protocol = bounded_protocol.BoundedProtocol
     config = uvicorn.Config(app, http=protocol, ws="none", loop="asyncio", lifespan="off", log_config=None)

@@ -64,7 +64,7 @@ def test_a_search_that_finds_nothing_for_longer_than_the_timeout_goes_on():
 def test_a_peer_that_does_not_read_is_dropped_and_logged(caplog):
     with downloading(endless) as response:
         wait_until(lambda: "the download of 'orders.jsonl' failed" in caplog.text, "the log line")
-        assert "its client read nothing for 2 s" in caplog.text
+        assert "its connection accepted no more data for 2 s" in caplog.text
         with pytest.raises((http.client.IncompleteRead, ConnectionResetError)):
             response.read()
 
@@ -73,6 +73,20 @@ def test_a_failed_download_is_incomplete_and_logged_with_its_cause(caplog):
     with downloading(failing) as response, pytest.raises(http.client.IncompleteRead):
         response.read()
     assert "'orders.jsonl' failed after 3 bytes: offset 7 is out of range" in caplog.text
+    assert "ASGI callable" not in caplog.text
+
+
+def test_any_other_incomplete_response_is_still_an_error(caplog):
+    async def forgetful(_scope, _receive, send):
+        await send({"type": "http.response.start", "status": 200})
+
+    with serving(failing, other=forgetful) as port:
+        for path, errors in (("/", 0), ("/other", 1)):
+            with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as client:
+                client.request("GET", path)
+                with client.getresponse() as response, pytest.raises(http.client.IncompleteRead):
+                    response.read()
+            assert caplog.text.count("without completing response") == errors
 
 
 def test_a_failed_download_does_not_look_complete_to_a_proxy_with_http_1_0():

@@ -4,7 +4,7 @@ uvicorn waits forever for the rest of a request, or for a peer to read its respo
 so a few dozen stalled ones would lock out Prometheus and health probes. A loopback listener should not need a
 proxy for this.
 
-A response that has begun may take any time, as a download does. It is aborted only if its peer stops reading.
+A response that has begun may take any time, as a download does. It is aborted only if sending stalls.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 REQUEST_TIMEOUT_S = 30.0
 """From the first byte of a request to the start of its response.
 
-The wait for that byte has the same limit, and so has each wait for the peer to read more of the response.
+The wait for that byte has the same limit, and so has each wait for the socket to accept more of the response.
 """
 
 _PROGRESS_CHECK_S = 1.0
@@ -92,8 +92,10 @@ class BoundedProtocol(H11Protocol):
 
     def _time_out(self) -> None:
         if self._progress_check is not None:
+            # TCP reopens its window in large steps, so the peer may still be reading, but very slowly.
             _logger.warning(
-                "aborting a response, because its client read nothing for %g s", REQUEST_TIMEOUT_S
+                "aborting a response, because its connection accepted no more data for %g s",
+                REQUEST_TIMEOUT_S,
             )
             self.transport.abort()
         elif self._is_responding:  # the peer is waiting for us, as in a long search without a match

@@ -137,7 +137,7 @@ def test_a_response_goes_on_while_its_peer_reads_and_is_aborted_when_that_stops(
     protocol.data_received(b"sending is not reading")
     loop.advance(3)
     assert transport.is_aborted
-    assert "its client read nothing for 30 s" in caplog.text
+    assert "its connection accepted no more data for 30 s" in caplog.text
     protocol.connection_lost(None)
     assert not loop.waiting
 

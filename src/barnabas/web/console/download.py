@@ -3,6 +3,7 @@
 import logging
 from collections.abc import AsyncIterator, Generator
 from contextlib import closing
+from contextvars import ContextVar
 
 from anyio import CapacityLimiter, to_thread
 from starlette.responses import StreamingResponse
@@ -13,6 +14,16 @@ from barnabas.client.errors import ClientError
 DOWNLOADS_MAX = 8
 
 _logger = logging.getLogger(__name__)
+_has_logged_failure = ContextVar("has_logged_failure", default=False)
+"""Set in the task of a request whose download has failed."""
+
+
+def _is_news(record: logging.LogRecord) -> bool:
+    """ASGI cannot abort a response, so uvicorn reports a failed download as a bug in the application."""
+    return not (_has_logged_failure.get() and "without completing response" in str(record.msg))
+
+
+logging.getLogger("uvicorn.error").addFilter(_is_news)
 
 
 class Download(StreamingResponse):
@@ -60,6 +71,7 @@ class Download(StreamingResponse):
         finally:
             self.is_done = True
             if self._failure is not None:
+                _has_logged_failure.set(True)
                 _logger.warning(
                     "the download of %r failed after %d bytes: %s",
                     self._name,
