@@ -365,6 +365,30 @@ def test_different_bytes_never_look_the_same_in_the_console(broker):
     assert len({" ".join(re.sub("<.*?>", " ", cell).split()) for cell in cells}) == len(values)
 
 
+def test_white_space_around_a_text_is_named_and_its_backslashes_stay_single(broker):
+    line = rb'{"path": "C:\\temp", "said": "\"hi\""}'
+    notes = {
+        line: [],
+        line + b"\n": [r"ends with \n"],
+        line + b"\r\n": [r"ends with \r \n"],
+        line + b"\n\n": [r"ends with \n×2"],
+        b"\t" + line + b" ": [r"starts with \t, ends with \x20"],
+    }
+    topic = written(broker, [{"value": value, "headers": [("h", value)]} for value in notes])
+    rows = page(broker, topic=topic, format="text", position="earliest").split("<tr>")[2:]
+    for row, note in zip(rows, notes.values(), strict=True):
+        assert html.unescape(re.search("<pre>(.*?)</pre>", row, re.DOTALL)[1]).strip() == line.decode()
+        assert re.findall("<small.*?>(.*?)</small>", row) == note * 2
+    assert len(offsets_in(page(broker, topic=topic, value=line.decode()))) == len(notes)
+
+
+def test_a_composite_key_is_only_guessed_to_have_a_window(broker):
+    topic = written(broker, [{"key": struct.pack(">qq", 7, 9), "value": "v"}])
+    hint = "might be a window of Kafka Streams; if so, add --key-format time-window:long"
+    assert hint in consume(broker, topic, "--key", "7").stderr
+    assert "might be a window of Kafka Streams. If so," in page(broker, topic=topic)
+
+
 @pytest.mark.extended
 @pytest.mark.skipif(not hasattr(os, "openpty"), reason="needs a terminal")
 def test_a_terminal_gets_binary_data_with_escapes(broker):
@@ -452,6 +476,7 @@ def test_downloads_are_limited_end_with_their_clients_and_never_look_complete_af
     stalled[0][0].close()
     logged = r"the download of 'large.jsonl' failed after \d+ bytes: large-0: offset \d+ is out of range"
     wait_until(lambda: re.search(logged, broker.log_tail()), "the failure in the log")
+    assert "ASGI callable" not in broker.log_tail()
 
 
 def test_a_config_takes_a_duration_and_an_internal_topic_offers_no_change(broker, timed):

@@ -46,7 +46,7 @@ from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
-from barnabas.client.key_formats import KEY_FORMATS
+from barnabas.client.key_formats import KEY_FORMATS, KeyFormat
 from barnabas.client.membership import Membership
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
@@ -277,7 +277,7 @@ def command(
         return
     exits_at_end = follow is False or before_time is not None
     is_search = wanted.has_conditions or (before_time is not None and group is None)
-    search = Search(_completed(wanted, decoder, from_time), before_time, quiet=quiet) if is_search else None
+    search = _search(wanted, decoder, from_time, before_time, quiet=quiet) if is_search else None
     if offset is None and from_time is None:
         has_hint = group is None and (exits_at_end or is_search) and not quiet
         offset = _default_start(from_beginning or before_time is not None, has_hint)
@@ -310,17 +310,28 @@ def _renderer(
     if quiet:
         return render
     shown = "{key}{value}" if as_text is None else template or _PLAIN_TEMPLATE
-    decoded = decoder.parts if decoder else ()
-    chosen = {part: "text" for part in ("key", "value") if f"{{{part}}}" in shown and part not in decoded}
-    if "key" in chosen and decoder and decoder.key_window:
-        chosen["key"] = decoder.key_window.name
-    return with_format_hints(render, chosen)
+    chosen = {part: "text" for part in ("key", "value") if f"{{{part}}}" in shown}
+    if "key" in chosen and decoder:
+        chosen["key"] = KeyFormat(decoder.key_window, decoder.formats.get("key")).name
+    return with_format_hints(render, chosen, decoder.probes if decoder else {})
 
 
 def _default_start(is_from_beginning: bool, has_hint: bool) -> str:
     if has_hint and not is_from_beginning:
         print_notice(_STARTS_AT_END)
     return "earliest" if is_from_beginning else "latest"
+
+
+def _search(
+    wanted: RecordFilter,
+    decoder: PartDecoder | None,
+    from_ms: int | None,
+    before_ms: int | None,
+    *,
+    quiet: bool,
+) -> Search:
+    probes = decoder.probes if decoder else {}
+    return Search(_completed(wanted, decoder, from_ms), before_ms, quiet=quiet, decoders=probes)
 
 
 def _completed(wanted: RecordFilter, decoder: PartDecoder | None, from_time_ms: int | None) -> RecordFilter:

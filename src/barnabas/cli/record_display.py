@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from barnabas.cli.output import print_notice
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.key_formats import appearance, likely_formats
+from barnabas.client.key_formats import Decodes, Guess, likely_formats
 from barnabas.client.shown_text import escaped, is_binary
 
 Render = Callable[[ConsumedRecord], bytes]
@@ -12,18 +12,20 @@ Render = Callable[[ConsumedRecord], bytes]
 _SAMPLES_MAX = 20
 
 
-def format_hint(part: str, name: str, purpose: str) -> str:
+def format_hint(part: str, guess: Guess, purpose: str) -> str:
     """Return the advice for what `likely_formats` has found in a "key" or "value"."""
-    if name == "schema":
-        return f"the {part}s start with a schema id; add --schema-registry URL to decode them"
-    return f"the {part}s look like {appearance(name)}; add --{part}-format {name} to {purpose} them"
+    start = f"the {part}s {guess.clue}; {'if so, ' if guess.is_doubtful else ''}add"
+    if guess.name == "schema":
+        return f"{start} --schema-registry URL to decode them"
+    return f"{start} --{part}-format {guess.name} to {purpose} them"
 
 
-def with_format_hints(render: Render, chosen: Mapping[str, str]) -> Render:
+def with_format_hints(render: Render, chosen: Mapping[str, str], decoders: Mapping[str, Decodes]) -> Render:
     """Return `render`, which also prints one hint for each part that seems to need another format.
 
     Args:
         chosen: the name of the format of each "key" or "value" to examine.
+        decoders: a test for each part that already has a decoder.
     """
     unhinted, samples_left = dict(chosen), _SAMPLES_MAX
 
@@ -32,10 +34,10 @@ def with_format_hints(render: Render, chosen: Mapping[str, str]) -> Render:
         if samples_left:
             samples_left -= 1
             for part, current in list(unhinted.items()):
-                if names := likely_formats(part, getattr(record, part), current):
+                if guesses := likely_formats(part, getattr(record, part), current, decoders.get(part)):
                     del unhinted[part]
-                    for name in names:
-                        print_notice(format_hint(part, name, "read"))
+                    for guess in guesses:
+                        print_notice(format_hint(part, guess, "read"))
         return render(record)
 
     return hinting if chosen else render

@@ -14,7 +14,7 @@ from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord
 from barnabas.cli.root import CommandFailed
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.key_formats import KEY_FORMATS, KeyFormat, WindowFormat
+from barnabas.client.key_formats import KEY_FORMATS, Decodes, KeyFormat, WindowFormat
 from barnabas.client.number_formats import NUMBER_FORMATS, NumberFormat, as_json
 from barnabas.client.record_json import record_document
 
@@ -196,6 +196,22 @@ class PartDecoder:
         except self._data_error as error:
             self._report(record, name, error, notes)
         return None
+
+    @property
+    def probes(self) -> dict[str, Decodes]:
+        """For each of `parts`, a test of whether a schema or message decodes some bytes. It never warns."""
+        return {name: functools.partial(self._decodes, name) for name in self.parts}
+
+    def _decodes(self, name: str, data: bytes) -> bool:
+        has_id = self._decoder is not None and self._schema_id(data)
+        decoder = self._decoder if has_id else self._messages.get(name)
+        if decoder is None or name in self.formats:
+            return False
+        try:
+            decoder.decode(data)
+        except self._data_error:
+            return False
+        return True
 
     def _report(
         self, record: ConsumedRecord, name: str, error: Exception, notes: dict[str, Any] | None

@@ -12,7 +12,7 @@ from barnabas.cli.output import print_notice
 from barnabas.cli.progress import SearchProgress
 from barnabas.cli.record_display import format_hint
 from barnabas.client.consumer import ConsumedRecord, part_of
-from barnabas.client.key_formats import KeyFormat, likely_formats
+from barnabas.client.key_formats import Decodes, KeyFormat, likely_formats
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.protocol.records import first_key_and_value
@@ -76,14 +76,26 @@ def search_options(command: Callable[..., None]) -> Callable[..., None]:
 class Search:
     """Applies a filter to a consumer's batches and records, and counts those that it rejects.
 
+    Args:
+        decoders: a test for each "key" or "value" that already has a decoder.
+
     Attributes:
         ends: the offset at which the search stops in each partition, unless it follows the topic.
     """
 
-    def __init__(self, wanted: RecordFilter, before_time_ms: int | None, *, quiet: bool) -> None:
+    def __init__(
+        self,
+        wanted: RecordFilter,
+        before_time_ms: int | None,
+        *,
+        quiet: bool,
+        decoders: Mapping[str, Decodes],
+    ) -> None:
         self._wanted = wanted if before_time_ms is None else replace(wanted, before_time_ms=before_time_ms)
         self._quiet = quiet
+        self._decoders = decoders
         self._samples = 0
+        self._guessed: set[tuple[str, str]] = set()
         self._hints: dict[str, None] = {}
         self._key_format = KeyFormat(wanted.key_window, wanted.key_format)
         for key in wanted.keys:
@@ -124,9 +136,10 @@ class Search:
                 chosen.check(data)
             except ValueError as error:
                 self._hints[f"a key does not fit --key-format: {error}"] = None
-            for name in likely_formats(part, data, chosen.name):
-                if part not in self._wanted.decoded_parts or "window" in name:
-                    self._hints[format_hint(part, name, "search")] = None
+            for guess in likely_formats(part, data, chosen.name, self._decoders.get(part)):
+                if (part, guess.name) not in self._guessed:
+                    self._guessed.add((part, guess.name))
+                    self._hints[format_hint(part, guess, "search")] = None
 
     def explain_no_match(self) -> None:
         """If nothing has matched, say which option would decode the records."""

@@ -5,6 +5,7 @@ key like any other. As text it is `ann@START`, or `ann@START/END` for a session.
 """
 
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple
@@ -16,6 +17,10 @@ from barnabas.client.shown_text import is_binary
 _TIME_BYTES: Final = 8
 _EPOCH: Final = datetime(1970, 1, 1)
 _LAST_DATE_MS: Final = 253_402_300_799_999
+_INTEGER_NAMES: Final = {2: "short", 4: "int", 8: "long"}
+_LIKELY_MS_MIN: Final = 946_684_800_000
+"""The start of 2000. A smaller number may be part of a composite key, or a time in a test."""
+
 _LIKELY_MS_MAX: Final = 1 << 42
 """A time in the year 2109."""
 
@@ -97,9 +102,13 @@ class KeyFormat(NamedTuple):
     def name(self) -> str:
         return ":".join(part.name for part in (self.window, self.number) if part) or "text"
 
+    def inner(self, key: bytes) -> bytes:
+        """Return a stored key without its window, or raise ValueError."""
+        return self.window.split(key)[0] if self.window else key
+
     def check(self, key: bytes) -> None:
         """Raise ValueError if a stored key does not have this format's window or size."""
-        inner = self.window.split(key)[0] if self.window else key
+        inner = self.inner(key)
         if self.number and len(inner) != self.number.size:
             size = self.number.size + len(key) - len(inner)
             raise ValueError(f"the format {self.name} takes {size} bytes, but a key has {len(key)}")
@@ -120,29 +129,70 @@ KEY_FORMATS: Final = {
 }
 
 
-def likely_formats(part: str, data: bytes | None, chosen: str = "text") -> list[str]:
-    """Guess how to decode a "key" or "value" better than the format `chosen`: "schema", or formats' names."""
-    if part == "key" and data and (likely := _likely_windowed(data)):
+class Guess(NamedTuple):
+    """A way to decode a key or value.
+
+    Attributes:
+        name: "schema", or the name of a format.
+        clue: what the data is like, as it follows "the keys" in a hint.
+        is_doubtful: other data looks the same, so a hint must not state it as a fact.
+    """
+
+    name: str
+    clue: str
+    is_doubtful: bool = False
+
+
+Decodes = Callable[[bytes], bool]
+"""Whether a schema or a Protobuf message decodes the bytes."""
+
+_SCHEMA: Final = Guess("schema", "start with a schema id")
+
+
+def likely_formats(
+    part: str, data: bytes | None, chosen: str = "text", decodes: Decodes | None = None
+) -> list[Guess]:
+    """Guess how to decode a "key" or "value" better than the format `chosen`.
+
+    Args:
+        decodes: given if the part already has a decoder. Only windows are then suggested.
+    """
+    if part == "key" and data and (window := _likely_window(data)):
         current = KEY_FORMATS[chosen]
         with suppress(ValueError):
             current.check(data)
             # A long inside a time window has the size of a session window, and the reverse.
-            if current.number or (current.window == likely.window and not likely.number):
+            if current.number or (decodes and decodes(current.inner(data))):
                 return []
-        return [likely.name]
-    return likely_encodings(data) if chosen == "text" else []
+        known = {chosen, _SCHEMA.name} if decodes else {chosen}
+        return [one for one in _windowed_guesses(data, window, decodes) if one.name not in known]
+    if decodes or chosen != "text":
+        return []
+    names = likely_encodings(data)
+    return [_SCHEMA if name == _SCHEMA.name else Guess(name, "look like numbers") for name in names]
 
 
-def _likely_windowed(key: bytes) -> KeyFormat | None:
+def _likely_window(key: bytes) -> WindowFormat | None:
     for window in (_SESSION_WINDOW, _TIME_WINDOW):
         with suppress(ValueError):
             inner, stored = window.split(key)
-            if inner and max(window.times(stored).values()) < _LIKELY_MS_MAX:
-                sizes = {2: "short", 4: "int", 8: "long"} if is_binary(inner) else {}
-                return KeyFormat(window, NUMBER_FORMATS.get(sizes.get(len(inner), "")))
+            # A small schema id and the next few bytes read as a time, with only zeros left before it.
+            if inner not in (b"", b"\0", b"\0\0") and max(window.times(stored).values()) < _LIKELY_MS_MAX:
+                return window
     return None
 
 
-def appearance(format_name: str) -> str:
-    """Return what data of a format looks like, for a hint."""
-    return "windowed keys of Kafka Streams" if KEY_FORMATS[format_name].window else "numbers"
+def _windowed_guesses(key: bytes, window: WindowFormat, decodes: Decodes | None) -> list[Guess]:
+    inner, stored = window.split(key)
+    plain = Guess(window.name, "look like windowed keys of Kafka Streams")
+    if min(window.times(stored).values()) < _LIKELY_MS_MIN:
+        plain = Guess(window.name, "end in a number that might be a window of Kafka Streams", True)
+    if decodes and decodes(inner):
+        return [plain]
+    names = likely_encodings(inner)
+    if not names and is_binary(inner) and len(inner) in _INTEGER_NAMES:
+        names = [_INTEGER_NAMES[len(inner)]]
+    numbers = [KeyFormat(window, NUMBER_FORMATS[name]).name for name in names if name != _SCHEMA.name]
+    if _SCHEMA.name in names:
+        return [plain, _SCHEMA, *(Guess(name, "might be numbers with a window", True) for name in numbers)]
+    return [plain._replace(name=name) for name in numbers] or [plain]

@@ -1,6 +1,9 @@
 """Bytes as text for people, with escapes for what they could not see. A search reads these escapes back."""
 
+from itertools import groupby
+
 _NUMBER_BYTES_MAX = 8
+_SPACE_NAMES = {0x20: "\\x20", 0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t"}
 _SPACE_ESCAPES = str.maketrans({" ": "\\x20", "\n": "\\n"})
 
 
@@ -16,6 +19,25 @@ def needs_escapes(data: bytes) -> bool:
     """Whether the bytes have unprintable characters, or white space at either end."""
     text = data.decode(errors="surrogateescape")
     return text != text.strip() or not text.replace("\n", "").replace("\t", "").isprintable()
+
+
+def outer_space_note(data: bytes) -> str:
+    """Describe the white space around a text that reads better with such a note than with escapes.
+
+    That is a printable text with backslashes, which escapes would double. Any other data gives "".
+    """
+    spaces = bytes(_SPACE_NAMES)
+    text = data.strip(spaces)
+    if len(data) <= _NUMBER_BYTES_MAX or b"\\" not in text or needs_escapes(text):
+        return ""
+    before, _, after = data.partition(text)
+    ends = (("starts", before), ("ends", after))
+    return ", ".join(f"{verb} with {_named_spaces(space)}" for verb, space in ends if space)
+
+
+def _named_spaces(spaces: bytes) -> str:
+    runs = ((_SPACE_NAMES[byte], len(list(run))) for byte, run in groupby(spaces))
+    return " ".join(name if count == 1 else f"{name}×{count}" for name, count in runs)
 
 
 def escaped(data: bytes) -> str:

@@ -71,7 +71,37 @@ def test_any_bytes_or_text_are_refused_or_survive_a_round_trip(name):
         (struct.pack(">i", -3), ["int"]),
         (struct.pack(">d", 1.5), ["double"]),
         (b"ABCDEFGH", []),
+        (struct.pack(">d", 1.5) + WINDOW, ["time-window:double"]),
+        (b"\x12\x34\x80\x78" + WINDOW, ["time-window:int"]),
+        (b"\0\0\0\0\1\6ann", ["schema"]),
+        (b"\0\0\0\0\1\x08anna", ["schema"]),
+        (b"\0\0\0\0\1\6ann" + WINDOW, ["time-window", "schema"]),
+        (b"\0\0\0\0\2\x08anna" + WINDOW, ["time-window", "schema"]),
+        (b"\0\0\0\0\1\6ann" + SESSION, ["session-window", "schema"]),
+        (b"\0\0\0\0\1\4al" + WINDOW, ["time-window", "schema", "time-window:long"]),
     ],
 )
 def test_a_format_is_guessed_only_for_binary_keys(key, likely):
-    assert likely_formats("key", key) == likely
+    assert [guess.name for guess in likely_formats("key", key)] == likely
+
+
+@pytest.mark.parametrize(
+    ("key", "is_doubtful"),
+    [(struct.pack(">qq", 7, 9), True), (b"acct" + struct.pack(">q", 5), True), (b"acct" + WINDOW, False)],
+)
+def test_a_window_with_a_small_time_is_doubtful(key, is_doubtful):
+    assert [guess.is_doubtful for guess in likely_formats("key", key)] == [is_doubtful]
+
+
+@pytest.mark.parametrize(
+    ("chosen", "decoded", "likely"),
+    [
+        ("text", b"\0\0\0\0\1\4al", ["time-window"]),
+        ("time-window", b"\0\0\0\0\1\4al", []),
+        ("time-window", None, ["time-window:long"]),
+        ("text", b"\0\0\0\0\1\4al" + WINDOW, []),
+    ],
+)
+def test_a_number_is_suggested_only_if_no_schema_decodes_the_key(chosen, decoded, likely):
+    guesses = likely_formats("key", b"\0\0\0\0\1\4al" + WINDOW, chosen, lambda data: data == decoded)
+    assert [guess.name for guess in guesses] == likely

@@ -17,7 +17,7 @@ from starlette.routing import Route
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, LoginError, error_name
-from barnabas.client.key_formats import KEY_FORMATS, appearance
+from barnabas.client.key_formats import KEY_FORMATS
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.diagnosis.statuses import GroupStatuses
 from barnabas.diagnosis.watches import Diagnoses
@@ -171,8 +171,7 @@ class _Site:
             PAGE_ROWS=PAGE_ROWS,
             NUMBER_FORMATS=NUMBER_FORMATS,
             KEY_FORMATS=KEY_FORMATS,
-            appearance=appearance,
-            is_escaped=formats.is_escaped,
+            payload_note=formats.payload_note,
             target=console.target,
             random_id=secrets.token_urlsafe,
             RecordEncoder=schemas.RecordEncoder,

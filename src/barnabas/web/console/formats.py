@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 
-from barnabas.client.shown_text import escaped, needs_escapes, visible
+from barnabas.client.shown_text import escaped, needs_escapes, outer_space_note, visible
 from barnabas.registry.editing import indented
 
 UNKNOWN = "–"
@@ -54,19 +54,27 @@ def payload(data: bytes, form: str) -> str:
     """Format bytes as hex, indented JSON or text. Invalid JSON is shown as text.
 
     Invisible characters become escapes. Backslashes are then doubled, so that a search can read the text.
+    White space around a text does not cause that: `payload_note` names it instead.
     """
     if form == "hex":
         return "\n".join(data[at : at + 16].hex(" ") for at in range(0, len(data), 16))
-    if form == "json":
-        with suppress(ValueError, RecursionError):
-            json.loads(text := data.decode())
-            return "".join(map(visible, indented(text)))
-    return escaped(data) if needs_escapes(data) else data.decode()
+    if form == "json" and (text := _indented_json(data)) is not None:
+        return text
+    return escaped(data) if needs_escapes(data) and not outer_space_note(data) else data.decode()
 
 
-def is_escaped(data: bytes, form: str) -> bool:
-    """Whether `payload` escapes the bytes. A page says so, because a text can spell the same escapes."""
-    return form != "hex" and needs_escapes(data) and payload(data, form) == escaped(data)
+def _indented_json(data: bytes) -> str | None:
+    with suppress(ValueError, RecursionError):
+        json.loads(text := data.decode())
+        return "".join(map(visible, indented(text)))
+    return None
+
+
+def payload_note(data: bytes, form: str) -> str:
+    """Return what a page says next to `payload`, so that other bytes with the same text look different."""
+    if form == "hex" or not needs_escapes(data) or (form == "json" and _indented_json(data) is not None):
+        return ""
+    return outer_space_note(data) or "escaped"
 
 
 FILTERS: dict[str, Callable[..., str]] = {

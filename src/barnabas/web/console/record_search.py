@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from barnabas.client.consumer import ConsumedRecord, Consumer, part_of
+from barnabas.client.key_formats import Guess
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.protocol.records import first_key_and_value
@@ -70,13 +71,13 @@ class Scan:
         self._position = 0
         self.read_count = self.match_count = self.undecoded_count = 0
         self.is_cut_short = False
-        self.encodings: set[tuple[str, str]] = set()
+        self.encodings: set[tuple[str, Guess]] = set()
         self._has_sample = False
 
     def _sample(self, records: bytes | bytearray) -> None:
         self._has_sample = True
         for part, data in zip(("key", "value"), first_key_and_value(records), strict=True):
-            self.encodings.update((part, name) for name in self._decoder.missed_encodings(part, data))
+            self.encodings.update((part, guess) for guess in self._decoder.missed_encodings(part, data))
 
     def _decode(self, record: ConsumedRecord, name: str) -> bytes | None:
         """Return the decoded "key" or "value", or None."""

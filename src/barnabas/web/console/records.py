@@ -3,7 +3,7 @@
 import heapq
 import math
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -16,7 +16,7 @@ from barnabas.base.time_text import doubt_about
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ClientError, ConnectionLostError
-from barnabas.client.key_formats import KEY_FORMATS
+from barnabas.client.key_formats import KEY_FORMATS, Guess
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
@@ -254,10 +254,16 @@ def _step(visit: Visit, found: dict[int, range], wanted: RecordFilter, *, is_tai
         "cursor": ",".join(f"{number}:{offset}" for number, offset in cursor.items()),
         "skipped": len(spans) - len(chosen),
         "is_cut_short": any(scan.is_cut_short for scan in scans.values()),
-        "encodings": sorted({one for scan in scans.values() for one in scan.encodings}),
+        "encodings": _distinct_encodings(scans.values()),
         "offsets": sum(map(len, found.values())),
         "offsets_left": offsets_left,
     }
+
+
+def _distinct_encodings(scans: Iterable[Scan]) -> list[tuple[str, Guess]]:
+    """Return one guess for each part and format, although partitions may differ in how sure it is."""
+    found = sorted(one for scan in scans for one in scan.encodings)
+    return list({(part, guess.name): (part, guess) for part, guess in found}.values())
 
 
 def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> Generator[bytes, None, None]:
@@ -327,9 +333,9 @@ def record(visit: Visit) -> Row | Response:
         "record": decoder.record(_shortened(found, DETAIL_BYTES, decoder), DETAIL_BYTES),
         "format": _format(visit),
         "encodings": [
-            (part, name)
+            (part, guess)
             for part in ("key", "value")
-            for name in decoder.missed_encodings(part, getattr(found, part))
+            for guess in decoder.missed_encodings(part, getattr(found, part))
         ],
         "letter": (letter := parse_letter(found)),
         "status": _status(visit, found, letter) if letter.topic else "",

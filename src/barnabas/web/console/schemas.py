@@ -5,11 +5,11 @@ They read the `_schemas` topic as the user, so they also work when the registry 
 
 import difflib
 import time
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from barnabas.client.errors import ClientError
-from barnabas.client.key_formats import KEY_FORMATS, KeyFormat, likely_formats
+from barnabas.client.key_formats import KEY_FORMATS, Guess, KeyFormat, likely_formats
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import Code, DataError, RegistryError
@@ -79,7 +79,7 @@ def subject(visit: Visit) -> Row:
 
 
 def _text(version: Version) -> str:
-    data = version.schema.text.replace("\r\n", "\n").encode(errors="backslashreplace")
+    data = version.schema.text.replace("\r\n", "\n").strip().encode(errors="backslashreplace")
     return formats.payload(data, "text" if version.schema.type == PROTOBUF else "json")
 
 
@@ -231,14 +231,19 @@ class RecordDecoder(_Schemas):
         """Whether the "key" or "value" may be decoded."""
         return self._is_on and bool(name in self._chosen or serde.schema_id(data))
 
-    def missed_encodings(self, name: str, data: bytes | None) -> list[str]:
+    def missed_encodings(self, name: str, data: bytes | None) -> list[Guess]:
         """Return the encodings that a "key" or "value" seems to have, and that this does not decode."""
         if not data or not self._is_on:
             return []
-        likely = likely_formats(name, data, self.key_format.name if name == "key" else "text")
+        chosen = self.key_format.name if name == "key" else "text"
+        likely = likely_formats(name, data, chosen)
         if likely and (name in self._chosen or self._has_schema(data)):
-            return [one for one in likely if "window" in one]
+            return likely_formats(name, data, chosen, partial(self._decodes, name))
         return likely
+
+    def _decodes(self, name: str, data: bytes) -> bool:
+        decoded = self.part({"data": data, "size": len(data)}, name) or {}
+        return "schema_id" in decoded or "message" in decoded
 
     @cached_property
     def _id_starts(self) -> set[bytes]:
