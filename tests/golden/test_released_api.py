@@ -317,7 +317,7 @@ def test_a_wrapper_for_removed_parameters_has_the_signature_that_it_accepts():
         check_calls(serve_fetch, [(f"renamed_{name}", "POSITIONAL_OR_KEYWORD", True) for name in own])
 
 
-@pytest.mark.parametrize("how", ["class", "subclass"])
+@pytest.mark.parametrize("how", ["class", "subclass", "mixin"])
 def test_a_replacement_for_read_with_the_released_signature_still_serves_a_cold_fetch(monkeypatch, how):
     original, attempts = FetchReader.read, []
 
@@ -329,8 +329,11 @@ def test_a_replacement_for_read_with_the_released_signature_still_serves_a_cold_
 
     if how == "class":
         monkeypatch.setattr(FetchReader, "read", read)
-    else:
+    elif how == "subclass":
         monkeypatch.setattr("barnabas.fetch.service.FetchReader", type("Own", (FetchReader,), {"read": read}))
+    else:
+        bases = type("Mixin", (), {"read": read}), FetchReader
+        monkeypatch.setattr("barnabas.fetch.service.FetchReader", type("Own", bases, {}))
     reader, params = ColdBroker().fetches.reader, replica_setup.fetch_params()
     with pytest.raises(ColdReadError):
         reader.current_read(params, [replica_setup.ask(60)], attempt=reader.first_attempt(), is_first=True)
@@ -369,7 +372,7 @@ def test_a_replacement_for_read_that_makes_its_own_parameters_still_explains(mon
         return original(self, replica_setup.fetch_params(), requests, is_first=is_first)
 
     def newer(self, params, requests, **keywords):
-        assert keywords["attempt"].may_wait
+        assert keywords["trace"]
         return original(self, replica_setup.fetch_params(), requests, **keywords)
 
     broker, original = replica_setup.Broker(), FetchReader.read

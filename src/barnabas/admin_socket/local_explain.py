@@ -17,9 +17,9 @@ from barnabas.admin_socket.explain.query import FetchQuery, parse_query
 from barnabas.admin_socket.explain.request import ExplainedBroker, ListenerSending
 from barnabas.admin_socket.explain.transactions import holder_among
 from barnabas.admin_socket.local_commands import WAITING
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import TRANSACTION_TOPIC
-from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.system.cold_reads import ColdReadError
 
 if TYPE_CHECKING:

@@ -161,7 +161,6 @@ MODULES: dict[str, str] = {
     "testing.exploration.comparison": ".compat.comparison",
     "testing.exploration.links": ".compat.links",
     "testing.exploration.logins": ".compat.logins",
-    "fetch.attempt": ".replica.read_attempt",
     "testing.shared_trial": ".exploration.running.shared_trial",
     "testing.time_limit": ".exploration.running.time_limit",
     "diagnostics": ".admin_socket",

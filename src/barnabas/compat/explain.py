@@ -5,8 +5,8 @@ from typing import Any, NamedTuple
 from barnabas.admin_socket.explain.log import LogStep, log_steps
 from barnabas.admin_socket.explain.query import FetchQuery
 from barnabas.admin_socket.explain.request import ExplainedBroker, explain
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.replica.fetch import FetchPartitionResult
-from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.storage import batch_scan, log_read  # noqa: F401 - released names
 from barnabas.storage.log import Log
 from barnabas.storage.offset_metadata import LogOffsetMetadata

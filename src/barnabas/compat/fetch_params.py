@@ -16,10 +16,10 @@ _STATES: WeakKeyDictionary[object, dict[str, object]] = WeakKeyDictionary()
 
 @cache
 def _wrap_reads() -> None:
-    read_all, read_one, park = FetchReader.read, Partition.read, FetchService.park
+    read_all, read_one, park = vars(FetchReader)["read"], Partition.read, FetchService.park
 
     def with_tries(self: Any, params: Any, *arguments: Any, **keywords: Any) -> Any:
-        if keywords.get("is_first") and not (keywords.get("attempt") or params.attempt or self.withheld):
+        if keywords.get("is_first") and not keywords.get("attempt") and not self.withheld:
             attempt = keywords["attempt"] = self.first_attempt()
             attempt.deferrals_left -= params.cold_tries
             attempt.checked = params.checked
@@ -33,7 +33,7 @@ def _wrap_reads() -> None:
             params.when_parked()
         return park(self, params, *arguments, **keywords)
 
-    FetchReader.read = with_tries  # type: ignore[method-assign]
+    FetchReader.read = with_tries  # type: ignore[attr-defined]
     Partition.read = with_may_wait  # type: ignore[method-assign]
     FetchService.park = with_callback  # type: ignore[method-assign]
 

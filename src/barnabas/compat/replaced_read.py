@@ -1,13 +1,16 @@
-"""The released `FetchReader`, whose `read` took `attempt` and `trace`, and could be replaced by a program.
+"""The released `FetchReader.read`, which a program may call or replace.
 
-The broker passes both in `FetchParams`. A replacement is adapted when it is assigned or inherited, so that it
-gets them as keywords if it knows those. Otherwise they reach the original `read` through `withheld`.
+The broker calls `read_partitions`. If a program has replaced `read`, that call goes through the replacement.
+One that was written before `read` took `attempt` and `trace` does not get them, so `withheld` carries them.
 """
 
-from abc import ABCMeta
 from collections.abc import Callable
+from functools import wraps
 from inspect import Parameter, signature
 from typing import Any
+
+_WITHHELD: dict[int, Any] = {}
+"""The value of `withheld` by the id of its reader, unless it is None."""
 
 
 def with_current_keywords(reader: Any, read: Callable[..., Any]) -> Callable[..., Any]:
@@ -26,69 +29,31 @@ def with_current_keywords(reader: Any, read: Callable[..., Any]) -> Callable[...
     return call
 
 
-def _adapted(replacement: Any) -> Callable[..., Any]:
-    def read(self: Any, params: Any, *arguments: Any, **keywords: Any) -> Any:
-        carried = self.withheld or (params.attempt, params.trace)
-        given = {name: value for name, value in zip(("attempt", "trace"), carried, strict=True) if value}
-        bound = replacement.__get__(self, type(self)) if hasattr(replacement, "__get__") else replacement
-        return with_current_keywords(self, bound)(params, *arguments, **given | keywords)
-
-    vars(read)["is_adapted"] = True
-    return read
+def _withhold(reader: object, value: object) -> None:
+    _WITHHELD.pop(id(reader), None)
+    if value is not None:
+        _WITHHELD[id(reader)] = value
 
 
-class _AdaptsRead(ABCMeta):
-    def __init__(cls, name: str, bases: tuple[type, ...], members: dict[str, Any], **options: Any) -> None:
-        super().__init__(name, bases, members, **options)
-        if "read" in members:
-            cls.read = members["read"]
+def with_released_members(reader_type: Any) -> type:
+    """Give `FetchReader` its released `read`, `current_read` and `withheld`."""
+    plain = reader_type.read_partitions
 
-    def __setattr__(cls, name: str, value: Any) -> None:
-        if name == "read" and getattr(value, "is_adapted", None) is not True:
-            value = _adapted(value)
-        super().__setattr__(name, value)
+    @wraps(plain)
+    def read(self: Any, params: Any, requests: Any, **keywords: Any) -> Any:
+        if keywords.get("attempt") is None and self.withheld:
+            keywords["attempt"], keywords["trace"] = self.withheld
+        return plain(self, params, requests, **keywords)
 
+    @wraps(plain)
+    def read_partitions(self: Any, params: Any, requests: Any, **keywords: Any) -> Any:
+        if getattr(self.read, "__func__", None) is read and type(self).current_read is current_read:
+            return plain(self, params, requests, **keywords)
+        return self.current_read(params, requests, **keywords)
 
-def with_released_members(current: Any) -> type:
-    """Return the subclass of today's `FetchReader` that takes its name."""
-    plain_read = current.read
-
-    class FetchReader(current, metaclass=_AdaptsRead):  # type: ignore[misc]
-        __slots__ = ("withheld",)
-        __module__, __qualname__, __doc__ = current.__module__, current.__qualname__, current.__doc__
-
-        def __new__(cls, *_arguments: Any, **_keywords: Any) -> Any:
-            reader = super().__new__(cls)
-            reader.withheld = None
-            return reader
-
-        def read(
-            self,
-            params: Any,
-            requests: Any,
-            *,
-            is_first: bool,
-            attempt: Any = None,
-            counted: bool = True,
-            records_bytes: int = 0,
-            trace: Any = None,
-        ) -> Any:
-            before = params.attempt, params.trace
-            if attempt is None and self.withheld:
-                attempt, trace = self.withheld
-            if attempt or trace:
-                params.attempt, params.trace = attempt or params.attempt, trace or params.trace
-            try:
-                return plain_read(
-                    self, params, requests, is_first=is_first, counted=counted, records_bytes=records_bytes
-                )
-            finally:
-                params.attempt, params.trace = before
-
-        vars(read)["is_adapted"] = True
-
-        @property
-        def current_read(self) -> Callable[..., Any]:
-            return with_current_keywords(self, self.read)
-
-    return FetchReader
+    current_read = property(lambda self: with_current_keywords(self, self.read))
+    read.__name__, read.__qualname__ = "read", f"{reader_type.__qualname__}.read"
+    reader_type.read, reader_type.read_partitions = read, read_partitions
+    reader_type.current_read = current_read
+    reader_type.withheld = property(lambda self: _WITHHELD.get(id(self)), _withhold)
+    return reader_type  # type: ignore[no-any-return]

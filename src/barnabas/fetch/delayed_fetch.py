@@ -180,7 +180,7 @@ def reason_to_respond_now(
 
     Args:
         asked: the number of partitions, including those that a session skips as unchanged.
-        notable: an error, a diverging epoch or a preferred replica, from `FetchReader.read`.
+        notable: an error, a diverging epoch or a preferred replica, from `FetchReader.read_partitions`.
     """
     if params.max_wait_ms <= 0:
         return FetchReason.NO_WAIT

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import IsThrottled
 from barnabas.replica.fetch import (
     ClientMetadata,
@@ -22,7 +23,6 @@ from barnabas.replica.follower_state import FollowerState
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import state_error
-from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.replica.read_trace import ReadTrace
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA
 from barnabas.storage.remote_tier import REMOTE_SEGMENT
@@ -109,21 +109,25 @@ class FetchReader:
         """Return the state of a read that raises ColdReadError instead of blocking, a few times."""
         return ReadAttempt(self._cold_tries_max)
 
-    def read(
+    def read_partitions(
         self,
         params: FetchParams,
         requests: Sequence[FetchPartition],
         *,
         is_first: bool,
+        attempt: ReadAttempt | None = None,
         counted: bool = True,
         records_bytes: int = 0,
+        trace: ReadTrace | None = None,
     ) -> tuple[list[FetchPartitionResult], int, FetchReason | None]:
         """Read the partitions in order (F6, F7).
 
         Args:
             is_first: False after a wakeup. Only a first read records a follower's progress.
+            attempt: whether it may wait for the disk. By default, a first read may not.
             counted: False keeps the read out of the metrics.
             records_bytes: the bytes already read for earlier partitions of this fetch.
+            trace: gets the steps for one of the partitions, for `explain fetch`.
 
         Returns:
             The results, the total bytes of records, and any reason besides bytes to respond at once (F15).
@@ -134,8 +138,8 @@ class FetchReader:
         results: list[FetchPartitionResult] = []
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
-        attempt = params.attempt or (self.first_attempt() if is_first else ReadAttempt())
-        may_wait, trace, by_name = attempt.may_wait, params.trace, self._partitions.by_name
+        attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
+        may_wait, by_name = attempt.may_wait, self._partitions.by_name
         try:
             for request in requests:
                 own_trace = trace if trace and trace.request is request else None

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import (
     DelayedFetch,
     DelayedSessionFetch,
@@ -32,7 +33,6 @@ from barnabas.replica.fetch import (
 )
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_traffic import count_out
-from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
@@ -162,10 +162,9 @@ class FetchService:
         if len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX:
             self._replicas.steps.run(self._serve_in_steps(fetch))
             return
-        fetch.params.attempt = fetch.attempt
         try:
-            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read(
-                fetch.params, fetch.requests, is_first=fetch.reason is None
+            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read_partitions(
+                fetch.params, fetch.requests, attempt=fetch.attempt, is_first=fetch.reason is None
             )
         except ColdReadError as cold:
             # Only a long poll ends when its client stops sending (F31).
@@ -245,18 +244,18 @@ class FetchService:
                 release_records(fetch.results)
 
     def _read_in_steps(self, fetch: _Fetch) -> Steps[None]:
-        params, is_large = fetch.params, len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX
+        is_large = len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX
         step = _PARTITIONS_PER_STEP if is_large else len(fetch.requests)
         while (done := len(fetch.results)) < len(fetch.requests):
             if is_large:
                 yield None
             if is_gone(fetch.owner):  # it may close between a wait's end and this step
                 return
-            params.attempt = fetch.attempt
             try:
-                results, fetch.records_bytes, urgent = self.reader.read(
-                    params,
+                results, fetch.records_bytes, urgent = self.reader.read_partitions(
+                    fetch.params,
                     fetch.requests[done : done + step],
+                    attempt=fetch.attempt,
                     is_first=fetch.reason is None,
                     records_bytes=fetch.records_bytes,
                 )

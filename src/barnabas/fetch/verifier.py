@@ -15,9 +15,9 @@ from typing import Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import FETCH_DAMAGE_REMEMBERED_MAX
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.partition import Partition
-from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice, ends_soundly
 from barnabas.system.cold_reads import ColdReadError

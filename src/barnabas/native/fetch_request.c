@@ -157,8 +157,6 @@ static PyObject *make_params(PyObject *grants, int version, const Limits *limits
     SET(made, client_metadata, Py_XNewRef(has_client ? SLOT(grants, client_without_rack) : Py_None));
     SET(made, is_from_follower, PyBool_FromLong(is_follower));
     SET(made, fetch_only_leader, PyBool_FromLong(is_follower || !has_client));
-    SET(made, attempt, Py_NewRef(Py_None));
-    SET(made, trace, Py_NewRef(Py_None));
     return made;
 }
 

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from enum import Enum
 
 from barnabas.base.errors import ErrorCode
-from barnabas.replica.read_attempt import ReadAttempt
-from barnabas.replica.read_trace import ReadTrace
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA, LogOffsetMetadata
 from barnabas.system.region import FileSlice
@@ -81,13 +79,10 @@ class FetchParams:
         replica_epoch: a follower's broker epoch, or -1 (KIP-903).
         client_metadata: None before version 11.
         fetch_only_leader: whether only the leader may serve it (F12).
-        attempt: whether the next read may wait for the disk (F44). With None, only a first read may not.
-        trace: gets the steps of the read for one of the partitions, for `explain fetch`.
     """
 
     __slots__ = (
         "__weakref__",  # for compat/fetch_params.py
-        "attempt",
         "client_metadata",
         "fetch_only_leader",
         "is_from_follower",
@@ -97,7 +92,6 @@ class FetchParams:
         "min_bytes",
         "replica_epoch",
         "replica_id",
-        "trace",
     )
 
     def __init__(  # noqa: PLR0917 - keywords cost a third more, for every request
@@ -121,8 +115,6 @@ class FetchParams:
         self.fetch_only_leader = replica_id >= 0 or (
             client_metadata is None and replica_id != FUTURE_LOCAL_REPLICA_ID
         )
-        self.attempt: ReadAttempt | None = None
-        self.trace: ReadTrace | None = None
 
 
 def bounded_limits(

@@ -1,6 +1,6 @@
 """Explains step by step how one partition of a fetch would be served, for `barnabas explain fetch`.
 
-`FetchReader.read`, the code that serves clients, notes its own steps in a `ReadTrace`. This file
+`FetchReader.read_partitions`, the code that serves clients, notes its own steps in a `ReadTrace`. This file
 and `log.py` only put them into words, so a change to the read needs none here.
 
 An explanation does not affect follower state, parked fetches or counters, and releases its slices
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from barnabas.admin_socket.explain.log import LogStep, log_steps
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import reason_to_respond, reason_to_respond_now
 from barnabas.replica.fetch import (
     CONSUMER_REPLICA_ID,
@@ -28,7 +29,6 @@ from barnabas.replica.fetch import (
     FetchReason,
     release_records,
 )
-from barnabas.replica.read_attempt import ReadAttempt
 from barnabas.replica.read_trace import ReadTrace
 
 if TYPE_CHECKING:
@@ -111,11 +111,9 @@ def explain_fetch(
         attempt: lets the read raise ColdReadError. Without it, the read waits for the disk.
     """
     trace = ReadTrace(requests[focus])
-    params.attempt, params.trace = attempt or ReadAttempt(), trace
-    try:
-        results, records_bytes, notable = reader.read(params, requests, is_first=False, counted=False)
-    finally:
-        params.attempt = params.trace = None
+    results, records_bytes, notable = reader.read_partitions(
+        params, requests, attempt=attempt, is_first=False, counted=False, trace=trace
+    )
     try:
         result, records = results[focus], results[focus].records
         steps = [_lookup(partitions, trace, result), *_read_steps(trace, params, result, is_cut_off)]

@@ -30,12 +30,12 @@ from barnabas.quotas.entities import FETCH
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, ClientMetadata, FetchParams, FetchPartition
 
 if TYPE_CHECKING:
+    from barnabas.fetch.attempt import ReadAttempt
     from barnabas.fetch.link_limits import ClientLimit
     from barnabas.fetch.reader import FetchReader
     from barnabas.metadata.image import MetadataImage
     from barnabas.quotas.clients import ClientQuotas
     from barnabas.replica.hosted_partitions import HostedPartitions
-    from barnabas.replica.read_attempt import ReadAttempt
     from barnabas.security.authorizer import Authorizer
 
 

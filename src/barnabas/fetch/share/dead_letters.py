@@ -324,10 +324,12 @@ class DeadLetterQueues:
         )
         deadline_ms = share.context.clock.monotonic_ms() + _TIMEOUT_MS
         reader = self._fetches.reader
-        params.attempt = attempt = reader.first_attempt()
+        attempt = reader.first_attempt()
         while True:
             try:
-                (result,), _, _ = reader.read(params, (request,), is_first=True, counted=False)
+                (result,), _, _ = reader.read_partitions(
+                    params, (request,), attempt=attempt, is_first=True, counted=False
+                )
             except ColdReadError as cold:
                 attempt.deferrals_left -= 1
                 yield from share.context.replicas.cold_lookups.wait(cold, None)

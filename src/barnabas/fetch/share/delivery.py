@@ -69,7 +69,7 @@ class Delivery:
         self._session = session
         self._shares = shares
         self._params = params
-        params.attempt = self._attempt = fetches.reader.first_attempt()
+        self._attempt = fetches.reader.first_attempt()
         self._demand = demand
         self._owner = owner
         self._respond = respond
@@ -169,11 +169,13 @@ class Delivery:
         }
         if len(ready) > _READS_MAX:
             return True
-        params, requests = self._params, list(ready.values())
-        results, _, notable = self._fetches.reader.read(params, requests, is_first=True, counted=False)
+        requests = list(ready.values())
+        results, _, notable = self._fetches.reader.read_partitions(
+            self._params, requests, attempt=self._attempt, is_first=True, counted=False
+        )
         release_records(results)
         positions = [result.offset_metadata for result in results]
-        return bool(notable or reason_to_respond(params, requests, list(ready), positions, None))
+        return bool(notable or reason_to_respond(self._params, requests, list(ready), positions, None))
 
     def _acquire(
         self, share: SharePartition, request: FetchPartition, max_records: int, used_bytes: int
@@ -184,8 +186,8 @@ class Delivery:
         params, config = self._params, self._config
         if self._fetches.verifier is not None or config.isolation_level == "read_committed":
             request.max_bytes = min(request.max_bytes, _CHECKED_BYTES_MAX)
-        (result,), _, _ = self._fetches.reader.read(
-            params, (request,), is_first=True, records_bytes=used_bytes
+        (result,), _, _ = self._fetches.reader.read_partitions(
+            params, (request,), attempt=self._attempt, is_first=True, records_bytes=used_bytes
         )
         if result.error_code:
             raise ApiError(result.error_code)
