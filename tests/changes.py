@@ -23,12 +23,16 @@ _REPEATED_IN_C = ("config", "coordinator", "fetch", "handlers", "native", "proto
 _BOUNDARY_TESTS = ("test_boundary.py", "test_broker_settings.py", "test_catalogue.py", "test_differential.py")
 _TESTS_OF_PACKAGE = {
     "admin_socket": ("server/test_explain.py", "unit/*/test_explain*.py", "unit/handlers/test_local_*.py"),
+    "compat": ("golden/test_released_api.py", "golden/test_alias_clashes.py"),
+    "config": ("unit/server/test_groups.py",),
     "image": ("server/test_image_programs.py",),
     "launcher": ("cluster/test_cluster_up.py",),
     "native": ("fast_path/*.py",),
     "quotas": ("security/test_quotas.py",),
+    "security": ("kerberos/*.py",),
+    "system": ("testing/test_extras.py",),
 }
-"""The tests of the packages that have no folder of their name in tests/ or tests/unit/."""
+"""A package's tests outside the folders of its name in tests/ and tests/unit/."""
 
 
 class NoCheckoutError(Exception):

@@ -89,11 +89,11 @@ class Search:
         before_time_ms: int | None,
         *,
         quiet: bool,
-        decoders: Mapping[str, Decodes],
+        decoders: Mapping[str, Decodes] | None = None,
     ) -> None:
         self._wanted = wanted if before_time_ms is None else replace(wanted, before_time_ms=before_time_ms)
         self._quiet = quiet
-        self._decoders = decoders
+        self._decoders = decoders or {}
         self._samples = 0
         self._guessed: set[tuple[str, str]] = set()
         self._hints: dict[str, None] = {}

@@ -104,7 +104,7 @@ def _checked_uuid(text: str) -> str:
 
 def _stored_uuid(data: bytes) -> str:
     if data != data.lower():  # writing it again would change its bytes
-        raise ValueError("a UUID must be written in lower case")
+        raise ValueError("it has capital letters, but the format uuid is lower case")
     return _checked_uuid(data.decode("latin-1"))
 
 

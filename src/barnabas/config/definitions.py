@@ -337,6 +337,13 @@ def describe_group(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list
     return entries
 
 
+def group_limit_names(name: str) -> tuple[str, str]:
+    """Return the broker configs that would hold a group config's limits. Either may not be defined."""
+    kind, _, rest = name.partition(".")
+    rest = rest.removeprefix("num.") if kind == "streams" else rest
+    return f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
+
+
 def group_fallback(name: str, brokers: BrokerConfigs) -> tuple[str, str | None]:
     """Return the name and value that a group config falls back to: a broker config, or its own default."""
     broker_name = "group.streams.assignors" if name == "streams.assignor.name" else f"group.{name}"

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.config.definitions import BROKER, GROUP, BrokerConfigs, ConfigError
+from barnabas.config.definitions import BROKER, GROUP, BrokerConfigs, ConfigError, group_limit_names
 from barnabas.config.settings import Settings
 
 _KINDS: Final = ("consumer", "share", "streams")
@@ -94,11 +94,8 @@ def within_limits(name: str, text: str, settings: Settings) -> Any:
 
 
 def _limits(name: str, value_of: Callable[[str], object]) -> tuple[int | None, int | None]:
-    kind, _, rest = name.partition(".")
-    rest = rest.removeprefix("num.") if kind == "streams" else rest
     limits: list[int | None] = []
-    for bound in ("min", "max"):
-        broker_name = f"group.{kind}.{bound}.{rest}"
+    for broker_name in group_limit_names(name):
         value = value_of(broker_name) if broker_name in BROKER else None
         limits.append(value if isinstance(value, int) else None)
     return limits[0], limits[1]

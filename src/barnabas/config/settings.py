@@ -17,11 +17,13 @@ from barnabas.config.broker_checks import connections_per_ip, static_problems, u
 from barnabas.config.cluster import check_cluster
 from barnabas.config.definitions import (
     BROKER,
+    GROUP,
     LISTENER_PREFIX,
     TOPIC,
     BrokerConfigs,
     ConfigError,
     broker_definition,
+    group_limit_names,
 )
 from barnabas.config.downgrades import downgrade_warnings
 from barnabas.config.environment import Environment, sasl_defaults
@@ -584,10 +586,10 @@ def _check_groups(settings: Settings) -> None:
 
 
 def _group_range_problem(settings: Settings, kind: str) -> str | None:
-    for name in ("session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"):
-        key, low, high = (f"group.{kind}.{part}{name}" for part in ("", "min.", "max."))
+    for name in (name for name in GROUP.names() if name.startswith(f"{kind}.")):
+        key, (low, high) = f"group.{name}", group_limit_names(name)
         for less, more in ((low, high), (low, key), (key, high)):
-            if settings.integer(less) > settings.integer(more):
+            if less in BROKER and more in BROKER and settings.integer(less) > settings.integer(more):
                 return f"{more} must be greater than or equal to {less}"
     session, heartbeat = f"group.{kind}.session.timeout.ms", f"group.{kind}.heartbeat.interval.ms"
     if settings.integer(heartbeat) >= settings.integer(session):

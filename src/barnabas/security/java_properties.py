@@ -112,7 +112,7 @@ def _check_kerberos(properties: Properties, entries: Properties, principal: str 
     if re.fullmatch(_TRUE, properties.get(_CASE_SENSITIVE, entries.get(_CASE_SENSITIVE, ""))):
         where = "-D" if _CASE_SENSITIVE in properties else f"-D{_SECURITY_FILE}: "
         raise SecurityConfigError(
-            f"{where}{_CASE_SENSITIVE}: not supported; letter case in a keytab is always ignored"
+            f"{where}{_CASE_SENSITIVE}: not supported; a keytab's name may differ in letter case"
         )
 
 

@@ -70,3 +70,8 @@ def test_each_kind_of_group_is_clamped_to_the_limits_that_it_has(name, text, exp
     set_config(image, configs, name, text)
     kind, _, key = name.partition(".")
     assert getattr(getattr(configs.of("g"), kind), key.replace(".", "_")) == expected
+
+
+def test_startup_checks_the_default_of_each_group_config_that_has_a_limit(caplog) -> None:
+    load_settings(overrides=["group.streams.num.standby.replicas=9"])
+    assert "group.streams.max.standby.replicas must be greater than or equal to" in caplog.text
