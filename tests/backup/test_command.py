@@ -91,7 +91,7 @@ def test_mistakes_are_refused_and_overwrite_nothing(broker, copy, tmp_path):
             ([data], tmp_path / "unmounted/copy", "create or mount"),
             ([data], tmp_path / "link/t-0/copy", "inside the data directory"),
             ([copy.parent], copy, "not a data directory"),
-            ([data, copy.parent], copy, "none of this broker's|not a data directory"),
+            ([data, copy.parent], copy, "not one of this broker's|not a data directory"),
         ):
             with pytest.raises(BackupError, match=message):
                 take(roots, path)

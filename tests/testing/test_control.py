@@ -22,6 +22,7 @@ from confluent_kafka import Producer
 from barnabas.exploration.planning.fault import APPLICATION_KINDS, INPUT_KINDS
 from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, Service, json_rpc
 from barnabas.testing.control import Control, error_type
+from barnabas.testing.identity_provider import IdentityProvider
 from barnabas.testing.outcome.remote_observer import RemoteObserver
 from barnabas.testing.schemas import Schemas
 
@@ -144,7 +145,17 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
     assert call("records", topic="a", missing_ok=True) == []
     call("close")
     assert not os.path.exists(started["brokers"][0]["data_dir"])
+
+    started = server.call("start", oauth=True)
+    check_the_methods_for_oauth(call)
     check_covers_the_api_and_is_documented(called)
+
+
+def check_the_methods_for_oauth(call):
+    call("oauth.set_token_lifetime", lifetime=60)
+    assert call("oauth.token", user="ann").count(".") == 2
+    assert all(call(f"oauth.{name}") for name in ("token_url", "jwks_url", "issuer", "audience"))
+    assert (call("oauth.stop"), call("oauth.start"), call("close")) == (None, None, None)
 
 
 def check_the_methods_for_services(call):
@@ -175,6 +186,7 @@ def check_covers_the_api_and_is_documented(called):
         Service: "service.",
         Rule: "rule.",
         Schemas: "schemas.",
+        IdentityProvider: "oauth.",
     }
     public = {
         prefix + name
@@ -182,7 +194,7 @@ def check_covers_the_api_and_is_documented(called):
         for name, _ in inspect.getmembers(kind)
         if not name.startswith("_") and not name.endswith("_async")
     }
-    assert public - called == {"schemas", "aiokafka_config"}  # objects that JSON cannot hold
+    assert public - called == {"schemas", "oauth", "aiokafka_config"}  # objects that JSON cannot hold
     assert called - set(re.findall(r"`([\w.]+)`", REFERENCE.read_text())) == set()
 
 
