@@ -33,7 +33,6 @@ _SESSION_MS_MIN: Final = 6_000
 
 A shorter one may only have waited for another member's next heartbeat.
 """
-
 _WAITING_MS: Final = 4_000
 
 

@@ -39,6 +39,7 @@ SHORT_WAIT_MS: Final = 600
 """How long to wait after the service's consumer lag reaches zero, if no output seems to be missing."""
 
 _WAIT_S_MAX: Final = 25
+_EVENTS_MAX: Final = 70_000  # a service in a loop must not fill the history, which then shows nothing
 _POLL_S: Final = 0.05
 _QUIET_MS: Final = 150
 """How long a service must be idle to count as done.
@@ -226,7 +227,7 @@ class Waiting:
             patience_ms: returns how long to keep waiting for more output once the lag is zero. That time
                 starts again whenever the service makes progress.
         """
-        began_s, lagging, checked, read_ms = now_s(), list[str](), (-1, -1), 0
+        began_s, first, lagging, checked, read_ms = now_s(), len(self._stage.events), list[str](), (-1, -1), 0
         while True:
             self._follow()
             waited_s, now_ms = now_s() - began_s, self._now_ms
@@ -247,7 +248,7 @@ class Waiting:
             is_idle = is_idle and (is_quiet or (is_fault_over and waited_s > 1))
             idle_ms = now_ms - max(self._progress_ms, self._hit_ms + _FAULT_MS)
             is_stalled = idle_ms > (_PATIENCE_MS if self._hit_ms else _NO_FAULT_PATIENCE_MS)
-            is_late = waited_s > _WAIT_S_MAX
+            is_late = waited_s > _WAIT_S_MAX or len(self._stage.events) - first > _EVENTS_MAX
             if is_idle and not is_late and now_ms > read_ms + _READING_MS:
                 self._read()
                 read_ms, needed_ms = now_ms, max(patience_ms(), SHORT_WAIT_MS if self._may_lag else 0)
