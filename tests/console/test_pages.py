@@ -423,7 +423,9 @@ def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, ge
             {name: value[:30] for name, value in fields.items()},
             broker.log_tail()[-900:],
         )
-        assert "<b injected" not in text
+        if "<b injected" in text:  # only a download, which is an attachment, has the records as they are
+            assert "download" in fields or "download" in path, path
+            assert all("offset" in json.loads(line) for line in text.splitlines())
 
 
 @pytest.mark.parametrize(

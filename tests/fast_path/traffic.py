@@ -138,8 +138,8 @@ class Script:
                 value=rng.randbytes(rng.randrange(200)),
             )
         batch = bytearray(builder.build())
-        if rng.random() < 0.1:  # a wrong max timestamp; sarama 1.43 sends -1
-            batch[35:43] = rng.choice((-1, -1, now_ms - 30, now_ms + 10**7)).to_bytes(8, "big", signed=True)
+        if (pick := int.from_bytes(batch[17:21]) % 40) < 4:  # a wrong max timestamp; sarama 1.43 sends -1
+            batch[35:43] = (-1, -1, now_ms - 30, now_ms + 10**7)[pick].to_bytes(8, "big", signed=True)
             batch[17:21] = crc32c(batch[21:], 0).to_bytes(4, "big")
         if rng.random() < self.corruption_rate:
             batch[rng.randrange(min(len(batch), 72))] ^= 1 << rng.randrange(8)
