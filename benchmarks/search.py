@@ -11,6 +11,8 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import psutil
@@ -32,7 +34,15 @@ print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
 WORDS = ("order", "paid", "book", "lamp", "north", "south", "user", "total", "item", "shipped")
 
 
-def fill(broker: BarnabasBroker, topic: str, codec: str, count: int, *, has_headers: bool = False) -> None:
+def fill(
+    broker: BarnabasBroker,
+    topic: str,
+    codec: str,
+    count: int,
+    *,
+    has_headers: bool = False,
+    has_int_keys: bool = False,
+) -> None:
     with Wire(broker.port) as wire:
         wire.make_topic(topic, PARTITIONS)
     rng = random.Random(1)
@@ -43,7 +53,8 @@ def fill(broker: BarnabasBroker, topic: str, codec: str, count: int, *, has_head
     producer = Producer({"bootstrap.servers": broker.bootstrap, "compression.type": codec})
     for index in range(count):
         headers = [("trace-id", f"{index:032x}")] if has_headers else None
-        producer.produce(topic, values[index % len(values)], b"user-%07d" % index, headers=headers)
+        key = index.to_bytes(4, "big") if has_int_keys else b"user-%07d" % index
+        producer.produce(topic, values[index % len(values)], key, headers=headers)
         if index % 50_000 == 0:
             producer.flush()
     producer.flush()
@@ -81,42 +92,60 @@ def measure(broker: BarnabasBroker, codec: str, count: int, rounds: int) -> list
     ]
 
 
-def console_row(broker: ConsoleBroker, count: int, rounds: int) -> list[str]:
-    """Search as a browser does, by following each link that continues the search."""
-    fill(broker, topic := "headers", "none", count, has_headers=True)
-    header, get = f"trace-id={count // 2:032x}", Visitor(broker.url)
-    command = [
-        sys.executable,
-        "-m",
-        "barnabas",
-        "consume",
-        topic,
-        "-b",
-        broker.bootstrap,
-        "-q",
-        "--header",
-        header,
-    ]
-    command += ["--from-beginning", "--exit-at-end"]
+def command_cpu_s(broker: BarnabasBroker, topic: str, *conditions: str) -> float:
+    """Return the CPU time that `barnabas consume` needs to find one record."""
+    command = [sys.executable, "-m", "barnabas", "consume", topic, "-b", broker.bootstrap, "-q", *conditions]
+    command += ["--from-beginning", "--exit-at-end", "-f", "{offset}\\n"]
+    before_s = sum(os.times()[2:4])
+    if len(subprocess.check_output(command).splitlines()) != 1:
+        raise BenchmarkError(f"{shlex.join(command)} did not find one record")
+    return sum(os.times()[2:4]) - before_s
+
+
+def console_cpu_s(broker: ConsoleBroker, topic: str, count: int, **conditions: str) -> float:
+    """Return the console's CPU time to find one record, following each link that continues the search."""
+    get = Visitor(broker.url)
     get(url("/records", topic=topic))
 
     def web_cpu_s() -> float:
         return sum(sum(one.cpu_times()[:2]) for one in psutil.Process(broker.pid).children())
 
-    seconds: list[list[float]] = [[], []]
-    for _ in range(rounds):
-        before_s, path, text = web_cpu_s(), url("/records", topic=topic, header=header), ""
-        while path:
-            text = get(path)[1]
-            path = html.unescape("".join(re.findall(r'id="continue" href="(.*?)"', text)))
-        if f"Read {count:,} records, of which 1 matched" not in text:
-            raise BenchmarkError("the console did not find the record")
-        seconds[0].append(max(web_cpu_s() - before_s, 0.01))
-        before_s = sum(os.times()[2:4])
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-        seconds[1].append(sum(os.times()[2:4]) - before_s)
-    medians = (number(statistics.median(side)) for side in seconds)
-    return [f"{count:,} records, uncompressed", *medians, ratio_text(paired_ratio(*seconds))]
+    before_s, path, text = web_cpu_s(), url("/records", topic=topic, **conditions), ""
+    while path:
+        text = get(path)[1]
+        path = html.unescape("".join(re.findall(r'id="continue" href="(.*?)"', text)))
+    if f"Read {count:,} records, of which 1 matched" not in text:
+        raise BenchmarkError("the console did not find the record")
+    return max(web_cpu_s() - before_s, 0.01)
+
+
+def cpu_cells(search: Callable[[], float], peer: Callable[[], float], rounds: int) -> list[str]:
+    """Run two searches in turns, and return their median CPU times and the ratio."""
+    pairs = [(search(), peer()) for _ in range(rounds)]
+    seconds = [[pair[side] for pair in pairs] for side in (0, 1)]
+    return [*(number(statistics.median(side)) for side in seconds), ratio_text(paired_ratio(*seconds))]
+
+
+def console_row(broker: ConsoleBroker, count: int, rounds: int) -> list[str]:
+    fill(broker, topic := "headers", "none", count, has_headers=True)
+    header = f"trace-id={count // 2:032x}"
+    in_console = partial(console_cpu_s, broker, topic, count, header=header)
+    by_command = partial(command_cpu_s, broker, topic, "--header", header)
+    return [f"{count:,} records, uncompressed", *cpu_cells(in_console, by_command, rounds)]
+
+
+def int_key_rows(broker: ConsoleBroker, count: int, rounds: int) -> list[list[str]]:
+    """Compare two searches with the command's search for a large number, whose bytes are rare in a batch."""
+    fill(broker, topic := "numbers", "none", count, has_int_keys=True)
+    key = str(count // 2)
+    by_command = partial(command_cpu_s, broker, topic, "--key-format", "int", "--key")
+    searches = {
+        "consume --key 7": partial(by_command, "7"),
+        f"Console, Key is {key}": partial(
+            console_cpu_s, broker, topic, count, key_format="int", whole_key=key
+        ),
+    }
+    return [[name, *cpu_cells(search, partial(by_command, key), rounds)] for name, search in searches.items()]
 
 
 def main() -> None:
@@ -127,6 +156,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder, console_broker(Path(folder)) as broker:
         rows = [measure(broker, codec, size, rounds) for codec, size in cases]
         in_console = console_row(broker, count * 3 // 20, rounds)
+        by_int_key = int_key_rows(broker, count, rounds)
         broker.kill()
     print(
         table(
@@ -135,6 +165,9 @@ def main() -> None:
     )
     print()
     print(table([["Topic", "Console, CPU s", "consume --header, CPU s", "Ratio"], in_console]))
+    print()
+    peer = f"consume --key {count // 2}, CPU s"
+    print(table([[f"Search among {count:,} int keys", "CPU s", peer, "Ratio"], *by_int_key]))
 
 
 if __name__ == "__main__":

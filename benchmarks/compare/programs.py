@@ -223,7 +223,8 @@ PROGRAMS = {
         " `barnabas consume --key` and `kcat | grep` then take turns to find one key, six times each, and"
         " must print the same record. Each is timed from its launch, with the topic in the page cache. The"
         " smaller topic shows whether memory grows with the topic. The second table has the CPU time for"
-        " finding one header, of the console's process and of `consume`, without the broker's.",
+        " finding one header, of the console's process and of `consume`, without the broker's. The third has"
+        " the same for one key with the key format `int`.",
     ),
     "console": Program(
         title="Web console",
