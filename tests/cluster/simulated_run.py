@@ -233,10 +233,21 @@ class Run:
             with suppress(StartError):
                 self.world.start(victim)
                 return
+            self.delete_topics_only_on(victim)
             self.world.run_for(500)
         self.world.start(victim)
         if victim != CONTROLLER:
             assert not self.world.services(victim).logs.registry.misfits, f"a {kind} was taken for damage"
+
+    def delete_topics_only_on(self, wiped):
+        """The topics of `election` have one replica, so its broker refuses an empty disk while they exist."""
+        lost = [
+            m.DeleteTopicsRequestDeleteTopicState(name=name)
+            for name, topic in self.world.image.topics.items()
+            if name.startswith("new-") and wiped in topic.partitions[0].replicas
+        ]
+        if lost:
+            self.world.send(wiped % 3 + 1, m.DeleteTopicsRequest(topics=lost))
 
     def election(self):
         """Replace the controller and restart a broker under the new one, which then pauses or restarts."""

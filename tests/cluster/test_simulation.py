@@ -1,6 +1,10 @@
 """Seeded runs of a simulated cluster, and proof that the checker notices a broken rule."""
 
+import os
 import re
+import subprocess
+import sys
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -42,6 +46,16 @@ def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong
 @pytest.mark.parametrize("seed", seeds(5, 60, 300))
 def test_a_deposed_controller_and_one_of_another_cluster_do_no_harm(seed):
     assert simulate(seed, wrong_controllers=True).acknowledged
+
+
+@pytest.mark.extended
+def test_a_seed_gives_the_same_run_whatever_the_hash_seed():
+    def run(hash_seed):
+        environment = os.environ | {"PYTHONHASHSEED": hash_seed}
+        command = [sys.executable, "-m", __name__]
+        return subprocess.check_output(command, cwd=Path(__file__).parents[2], env=environment)
+
+    assert run("4") == run("6") != b""  # these two once wrote a transaction's markers in different orders
 
 
 @pytest.mark.extended
@@ -92,3 +106,7 @@ def test_the_checker_reports_a_violation_when_a_replication_rule_is_patched_out(
         except RefusedError:
             continue  # a client noticed before the checker could
     pytest.fail(f"{rule} is broken and nothing shows it")
+
+
+if __name__ == "__main__":
+    print(sorted(simulate(51, wrong_controllers=True).acknowledged))

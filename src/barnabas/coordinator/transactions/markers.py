@@ -154,7 +154,7 @@ class MarkerWriter:
         """Have each partition's leader append a marker. `done` gets the partitions to retry."""
         local_id = self._replicas.local_id
         by_leader: dict[int, list[TopicPartition]] = {local_id: []}
-        for partition in partitions:
+        for partition in sorted(partitions):  # a set's order differs between runs of one simulation
             leader = local_id if self._send is None else self._replicas.partitions.leader_of(*partition)[0]
             by_leader.setdefault(leader, []).append(partition)
         left, waiting = set(), len(by_leader)
