@@ -423,6 +423,40 @@ def test_output_without_keys_that_lands_in_one_partition_is_tried_again_and_is_n
     assert (len(ran), len(found.safe), len(found.unjudged)) == (runs, safe, 1 - safe)
 
 
+STORED, SPREAD = "store a1 b2 a3", "store a1 a3, store b2 partition=1"
+UPDATES, CHECK = "store t1 t3 >latest, commit 3", "read 0 {} >invoices @"
+SECOND_STAGE = "joined @totals, read 0 {0} >invoices @totals, store {1} >latest, commit {0} >invoices @totals"
+
+
+@pytest.mark.parametrize(
+    ("base", "run", "expected"),
+    [
+        pytest.param(
+            f"{STORED}, {UPDATES}, {CHECK.format(3)}",
+            f"{SPREAD}, store t3 >latest, commit 3, {CHECK.format(2)}",
+            "differs: latest: 1 record(s) missing",
+            id="another output has fewer updates",
+        ),
+        pytest.param(
+            f"{STORED}, {UPDATES}, {CHECK.format(3)}",
+            f"store a1 a3, {UPDATES}, {CHECK.format(2)}",
+            "lost",
+            id="the wider output lacks a record",
+        ),
+        pytest.param(
+            f"{STORED}, commit 3, {SECOND_STAGE.format(3, 't1 t2 t3')}",
+            f"{SPREAD}, commit 3, {SECOND_STAGE.format(2, 't1 t3')}",
+            "lost",
+            id="the service reads one partition",
+        ),
+    ],
+)
+def test_a_test_that_reads_one_partition_of_a_wider_output_proves_no_loss_elsewhere(base, run, expected):
+    base, run = (f"declared, {START}, {steps}, test_ended, settled" for steps in (base, run))
+    found = ending("add_partitions,topic=invoices", f"fault, {run}", base, has_failed=True)
+    assert found.startswith(expected)
+
+
 def test_faults_run_alone_if_output_is_missing_from_their_shared_run():
     steps = f"{START}, fault >invoices detail=Produce, fault detail=OffsetCommit, store a1, commit 1"
     _, ran = searched([DROP, COMMIT], lambda _: (steps, None))

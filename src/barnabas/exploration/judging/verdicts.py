@@ -30,7 +30,7 @@ from barnabas.exploration.judging.properties.result import (
     violation,
 )
 from barnabas.exploration.judging.roles import GivenRoles, roles_of
-from barnabas.exploration.observing.history import History
+from barnabas.exploration.observing.history import NO_GROUP, History
 from barnabas.exploration.planning.fault import NO_FAULT, PROGRESS_KINDS, Fault
 from barnabas.exploration.planning.moments import BY_CHANCE
 from barnabas.exploration.planning.placement import PLACEMENTS
@@ -364,6 +364,9 @@ def _losses(run: Ledger, differences: Sequence[Difference], verdicts: Sequence[V
     causes = {part.cause for verdict in verdicts for part in (verdict, *verdict.merged)}
     if not run.has_failed or run.service.backlog or not causes <= {*EARLY, "duplicates", "replayed"}:
         return
+    topic, roles = run.fault.topic, run.roles
+    if _is_spread(run) and [*roles.test_readers.get(topic, ())] == [NO_GROUP] and topic not in roles.readers:
+        differences = [one for one in differences if one.subject == topic]  # the test may read one partition
     for found in differences:
         may_be_set_aside = run.service.failures and run.detours - {found.subject}
         if found.how is How.MISSING and not (may_be_set_aside or found.may_be_reported):
