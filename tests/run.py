@@ -187,7 +187,7 @@ TOOLCHAINS = (
     Toolchain("systemd-analyze", ("server/test_single_node.py",), ("systemd-analyze",)),
     Toolchain("namespaces and their clients", ("network",), ("ss", "nft", "javac", "mvn", "go", "npm")),
     Toolchain("TLS in the load generator", ("net/test_load_generator.py",), ("openssl/ssl.h",)),
-    Toolchain("kcat", ("interop",), ("kcat",)),
+    Toolchain("kcat", ("fast_path/test_clients.py", "interop", "kerberos"), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip
 
