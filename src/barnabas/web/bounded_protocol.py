@@ -9,11 +9,10 @@ A response that has begun may take any time, as a download does. It is aborted o
 
 import asyncio
 import logging
-import socket
-import struct
-from contextlib import suppress
 
 from uvicorn.protocols.http.h11_impl import H11Protocol
+
+from barnabas.system import sockets
 
 REQUEST_TIMEOUT_S = 30.0
 """From the first byte of a request to the start of its response.
@@ -37,8 +36,8 @@ class BoundedProtocol(H11Protocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         transport.set_write_buffer_limits(0)  # so that any unsent byte pauses writing
-        if hasattr(socket, "TCP_NOTSENT_LOWAT"):
-            self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES)
+        if (own := transport.get_extra_info("socket")) is not None:
+            sockets.limit_unsent_bytes(own, _KERNEL_UNSENT_BYTES)
         self._due = self.loop.call_later(REQUEST_TIMEOUT_S, self._time_out)
 
     def data_received(self, data: bytes) -> None:
@@ -65,9 +64,10 @@ class BoundedProtocol(H11Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._due.cancel()
         self._stop_progress_check()
-        if self._is_responding and self.cycle.scope["http_version"] == "1.0":
+        own = self.transport.get_extra_info("socket")
+        if own is not None and self._is_responding and self.cycle.scope["http_version"] == "1.0":
             # HTTP/1.0, which nginx uses by default, has no last chunk. Only a reset marks a body as cut off.
-            self._set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            sockets.reset_on_close(own)
         super().connection_lost(exc)
 
     @property
@@ -102,8 +102,3 @@ class BoundedProtocol(H11Protocol):
             self._restart_timeout()
         else:
             self.transport.abort()
-
-    def _set_option(self, level: int, option: int, value: int | bytes) -> None:
-        if (own := self.transport.get_extra_info("socket")) is not None:
-            with suppress(OSError):  # the peer is gone, or this system lacks the option
-                own.setsockopt(level, option, value)

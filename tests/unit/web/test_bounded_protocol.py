@@ -1,11 +1,14 @@
 """Connections to the metrics process time out if their peers stall."""
 
 import asyncio
+import socket
 from types import SimpleNamespace
 
+import pytest
 import uvicorn
 from uvicorn.server import ServerState
 
+from barnabas.system.features import IS_LINUX
 from barnabas.web.bounded_protocol import REQUEST_TIMEOUT_S, BoundedProtocol
 
 
@@ -42,7 +45,8 @@ class Loop:
 
 
 class Transport:
-    def __init__(self):
+    def __init__(self, tcp):
+        self.tcp = tcp
         self.is_aborted = False
         self.unsent = 0
 
@@ -53,7 +57,7 @@ class Transport:
         return self.unsent
 
     def get_extra_info(self, name):
-        return None
+        return self.tcp if name == "socket" else None
 
     def is_closing(self):
         return True  # so that nothing more is done after a response
@@ -69,8 +73,8 @@ async def nothing(scope, receive, send):
     """An ASGI application that is never called."""
 
 
-def opened():
-    loop, transport = Loop(), Transport()
+def opened(tcp=None):
+    loop, transport = Loop(), Transport(tcp)
     config = uvicorn.Config(nothing, lifespan="off", log_config=None)
     protocol = BoundedProtocol(config, ServerState(), {}, _loop=loop)
     protocol.connection_made(transport)
@@ -111,6 +115,15 @@ def test_a_lost_connection_cancels_its_timer():
     protocol, loop, _ = opened()
     protocol.connection_lost(None)
     assert not loop.waiting
+
+
+@pytest.mark.skipif(not IS_LINUX, reason="only Linux limits the unsent bytes")
+def test_unsent_bytes_are_limited_on_the_bundles_python_which_lacks_the_constant(monkeypatch):
+    option = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+    monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)
+    with socket.socket() as tcp:
+        opened(tcp)
+        assert tcp.getsockopt(socket.IPPROTO_TCP, option) == 64 << 10
 
 
 def responding():
