@@ -111,6 +111,7 @@ def working_member(broker):
     member = Member(broker, "billing", "orders")
     for offset in range(11):
         member.commit(offset)
+        broker.advance(100)  # a record of the same millisecond would make the commit look one short
         broker.produce("orders", b"v")
         assert member.fetch(offset).records
         live_on(broker, member, 5)
