@@ -3,7 +3,7 @@ module example/orders
 go 1.25.0
 
 require (
-	barnabas.test/barnabastest v0.14.0-dev0
+	barnabas.test/barnabastest v0.15.0-dev0
 	github.com/twmb/franz-go v1.21.7
 )
 

@@ -29,7 +29,7 @@
     <dependency>
       <groupId>barnabas</groupId>
       <artifactId>barnabas-junit</artifactId>
-      <version>0.14.0.dev0</version>
+      <version>0.15.0.dev0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

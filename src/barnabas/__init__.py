@@ -4,7 +4,7 @@ import sys
 
 from barnabas.compat.finder import AliasFinder
 
-__version__ = "0.14.0.dev0"
+__version__ = "0.15.0.dev0"
 
 TESTING_PLUGIN = "barnabas.exploration.front_ends.plugin"
 """The module that implements `testing/plugin.py`."""
