@@ -105,6 +105,6 @@ def client_properties(realm: Realm, user: str) -> dict[str, str]:
 
 
 def credentials(realm: Realm, user: str) -> Credentials:
-    found = ClientSecurity.from_properties(client_properties(realm, user)).credentials
+    found = ClientSecurity.from_lookup(client_properties(realm, user).get).credentials
     assert found is not None
     return found

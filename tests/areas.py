@@ -59,7 +59,6 @@ AREAS_OF_PACKAGE = {
     "cli": "server",
     "client": "server interop",
     "cluster": "simulation cluster faults",
-    "compat": "",
     "config": "server",
     "controller": "simulation takeover",
     "coordinator": "simulation interop streams",

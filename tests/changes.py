@@ -23,7 +23,6 @@ _REPEATED_IN_C = ("config", "coordinator", "fetch", "handlers", "native", "proto
 _BOUNDARY_TESTS = ("test_boundary.py", "test_broker_settings.py", "test_catalogue.py", "test_differential.py")
 _TESTS_OF_PACKAGE = {
     "admin_socket": ("server/test_explain.py", "unit/*/test_explain*.py", "unit/handlers/test_local_*.py"),
-    "compat": ("golden/test_released_api.py", "golden/test_alias_clashes.py"),
     "config": ("unit/server/test_groups.py",),
     "image": ("server/test_image_programs.py",),
     "launcher": ("cluster/test_cluster_up.py",),

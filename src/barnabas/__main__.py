@@ -1,8 +1,6 @@
 """`python -m barnabas` is the `barnabas` command."""
 
-from barnabas.cli.main import command, main
-
-__all__ = ["main"]
+from barnabas.cli.main import command
 
 if __name__ == "__main__":
     command()

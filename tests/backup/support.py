@@ -30,7 +30,7 @@ def take(roots, path, *, separate=False, at="copying", then=lambda: None):
 
 
 def findings(*roots):
-    found = examine(list(map(str, roots)), jobs=1, live=False, must_lock=False, tell=lambda *_: None)
+    found = examine(list(map(str, roots)), jobs=1, live=False, must_lock=False, on_progress=lambda *_: None)
     found.release()
     return [f"{one.file}: {one.cause}" for one in found.all_findings() if one.severity.value != "note"]
 

@@ -9,6 +9,7 @@ import pytest
 
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
+from barnabas.base.timeline import Timeline
 from barnabas.storage.backup_links import HeldLog, Links
 from barnabas.storage.backup_marks import LAST_BACKUP_FILE, last_backup_s
 from barnabas.storage.log_config import LogConfig
@@ -22,7 +23,7 @@ CONFIG = LogConfig(segment_bytes=2000, file_delete_delay_ms=0)
 @pytest.fixture
 def registry(tmp_path):
     logs = LogManager(
-        disk=OsDisk(), clock=SystemClock(), entropy=SystemEntropy(), directories=[str(tmp_path)],
+        disk=OsDisk(), clock=Timeline(SystemClock()), entropy=SystemEntropy(), directories=[str(tmp_path)],
         config_for=lambda _: CONFIG,
     )  # fmt: skip
     logs.start()

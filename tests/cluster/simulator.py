@@ -14,6 +14,7 @@ from types import SimpleNamespace
 from unittest import mock
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import Timeline
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.recovery import Recovery
@@ -113,7 +114,7 @@ class Loop:
     def _ignore(self, *_):
         """Do nothing: connection limits and fairness are not simulated."""
 
-    limit_connections = limit_listener = hold_back = let_go = _ignore
+    limit_connections = limit_listener = _ignore
 
     def due_ms(self):
         due_ms = 0 if self.calls else self.timers.next_deadline_ms()
@@ -236,9 +237,6 @@ class Served(MemoryConnection):
         if self.frames and self.is_open and not self.requests_in_flight:
             self.requests_in_flight, self.api_key = 1, int.from_bytes(self.frames[0][:2])
             self.deliver(self.loop.handler, self.frames.popleft())
-
-    def copied(self, *_):
-        """Never called: `respond` reads the slices."""
 
     def respond(self, parts, _when_sent=None):
         assert self.requests_in_flight, "a second response"
@@ -367,10 +365,11 @@ class ClusterSimulator(ExitStack):
             overrides=[f"{name}={value}" for name, value in (self.settings | own).items()],
             environ={"CLUSTER_ID": cluster_id} if cluster_id and not disk.exists("/data") else {},
         )
-        parts = {"clock": self.clock_of(node_id), "disk": disk, "entropy": SeededEntropy(self.random)}
+        clock = self.clock_of(node_id)
+        parts = {"disk": disk, "entropy": SeededEntropy(self.random)}
         if is_controller:
             loop = Loop(self, node_id, TimerWheel(self.now_ms))
-            node = ControllerNode(settings, wheel=loop.timers, **parts)
+            node = ControllerNode(settings, clock=Timeline(clock), wheel=loop.timers, **parts)
             if node_id == STRANGER:
                 self.stranger = node
             else:
@@ -379,7 +378,7 @@ class ClusterSimulator(ExitStack):
             loop.handler = node.dispatcher
             return
         with mock.patch("barnabas.server.broker.Reactor", partial(Loop, self, node_id)):
-            broker = Broker(settings, **parts)
+            broker = Broker(settings, clock=clock, **parts)
         broker.start()
         self.brokers[node_id] = broker
 

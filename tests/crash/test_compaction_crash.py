@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from barnabas.base.timeline import Timeline
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.storage.compaction.cleaning import InProcessCleaning
@@ -96,8 +97,8 @@ class CompactionWorkload(FailingMachine):
 
     def start(self) -> tuple[LogManager, LogCleaner]:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=SeededEntropy(self.random), directories=["/a"],
-            config_for=lambda _: CONFIG,
+            disk=self.disk, clock=Timeline(self.clock), entropy=SeededEntropy(self.random),
+            directories=["/a"], config_for=lambda _: CONFIG,
         )  # fmt: skip
         manager.start()
         if manager.directories[0].online:
@@ -108,13 +109,13 @@ class CompactionWorkload(FailingMachine):
         self.soon: list[Callable[[], None]] = []
         self.works: list[tuple[Callable[[], None], Callable[[OSError | None], None]]] = []
         cleaner = LogCleaner(
-            manager,
+            manager.registry,
             config=CleanerConfig(
                 # The small map fills up before a cleaning reaches the end.
                 dedupe_buffer_bytes=self.random.choice([200, 100_000]),
                 io_buffer_bytes=300,
             ),
-            clock=self.clock,
+            clock=Timeline(self.clock),
             entropy=SeededEntropy(self.random),
             make_cleaning=self.make_cleaning,
             run_cleaning=lambda work, done: self.works.append((work, done)),

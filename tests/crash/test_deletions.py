@@ -10,6 +10,7 @@ import random
 import pytest
 
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
@@ -52,7 +53,7 @@ class DeletionWorkload:
 
     def start(self) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=SeededEntropy(self.dice), directories=("/a",),
+            disk=self.disk, clock=Timeline(self.clock), entropy=SeededEntropy(self.dice), directories=("/a",),
             config_for=lambda _: CONFIG,
         )  # fmt: skip
         manager.start()

@@ -11,6 +11,7 @@ from functools import partial
 
 import pytest
 
+from barnabas.base.timeline import Timeline
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.log import Log
@@ -66,8 +67,8 @@ class LogWorkload(FailingMachine):
 
     def start(self) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=SeededEntropy(self.random), directories=["/a"],
-            config_for=lambda _: self.config,
+            disk=self.disk, clock=Timeline(self.clock), entropy=SeededEntropy(self.random),
+            directories=["/a"], config_for=lambda _: self.config,
         )  # fmt: skip
         manager.start()
         if not manager.directories[0].online:
@@ -180,7 +181,7 @@ def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
         machine.append(log)
     assert manager.shutdown()
     again = machine.start()
-    assert log is None or again.logs[TopicPartition(TOPIC, 0)].log_end_offset == log.log_end_offset
+    assert log is None or again.registry.logs[TopicPartition(TOPIC, 0)].log_end_offset == log.log_end_offset
 
 
 @pytest.mark.repeats(cases=10)
@@ -207,13 +208,14 @@ def test_power_loss_while_a_log_restarts_at_a_new_offset_never_mixes_old_and_new
         machine = LogWorkload(seed)
         manager = machine.start()
         log = manager.registry.get_or_create(TOPIC, 0, TOPIC_ID, machine.config)
-        log.truncation.truncate_fully(100)
+        log.truncation.restart_step(100)
+        log.sync_cut()
         for _ in range(3):
             log.append([batch()], leader_epoch=7)
         log.flush()
         manager.registry.checkpoints.write_recovery_points()
         machine.run_until_crash(partial(restart_and_append, log), 40)
-        log = machine.start().logs[TopicPartition(TOPIC, 0)]
+        log = machine.start().registry.logs[TopicPartition(TOPIC, 0)]
         stored = b"".join(one.leased.file.read_at(0, one.size) for one in log.segments)
         found = [(head.base_offset, head.partition_leader_epoch) for _, head in iter_batches(stored)]
         assert found in ([(100 + n, 7) for n in range(3)], [(new_start + n, 3) for n in range(len(found))])

@@ -106,7 +106,8 @@ def test_the_fast_path_declines_a_followers_first_append_after_a_truncation(stea
 
 def test_restarting_a_followers_log_at_another_offset_revokes_its_fast_path_grant(steady):
     follow(steady)
-    steady.partition.restart_at(10)
+    steady.partition.restart_step(10)
+    steady.partition.log.sync_cut()
     assert steady.partition.log.watch.grant is None, "it refers to a deleted segment"
     assert not steady.partition.log.durability.is_cut_unsynced
     steady.replicate()

@@ -409,7 +409,8 @@ class Script:
         partition = self.rng.choice(self.partitions())
         offset = self.rng.randint(partition.log.log_start_offset, partition.log.log_end_offset)
         if not partition.is_leader:
-            self.rng.choice((partition.truncate_to, partition.truncate_to, partition.restart_at))(offset)
+            self.rng.choice((partition.truncate_to, partition.truncate_to, partition.restart_step))(offset)
+            partition.log.sync_cut()
         elif offset <= partition.high_watermark:
             partition.log.advance_log_start(offset)
         self.broker.replicas.bounds_moved(partition)

@@ -21,7 +21,6 @@ from xxhash import xxh3_128_digest
 
 from barnabas import native
 from barnabas.base.errors import DecodeError
-from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
 from barnabas.coordinator.groups.record_codec import encode_offset_commit_in_python
 from barnabas.fetch.response import NATIVE_VERSIONS
 from barnabas.handlers import request_times
@@ -43,6 +42,7 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState, pack_producers_in_python
 from barnabas.system.region import FileSlice, LeasedFile
 from tests.support.message_values import random_message, random_scalar
+from tests.support.reference_encoders import encode_fetch_response, encode_produce_response
 
 EDGES = [b"", b"\0", b"\1", b"\x7f", b"\x80", b"\xff"] + [
     b"\xfe" + b"\xff" * width + bytes([last]) for width in (3, 8) for last in (0, 1, 2, 7, 8, 15, 16, 128)

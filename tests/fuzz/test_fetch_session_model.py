@@ -43,7 +43,7 @@ class SessionComparison:
     def __init__(self, chance: random.Random) -> None:
         self.chance = chance
         slots, version = chance.choice((8, 16)), chance.choice((12, 13))
-        services = services_with(None)
+        services = services_with(None, None)
         services.fetch_sessions = FetchSessionCache(slots=slots, entropy=AscendingIds())
         self.clock = services.clock
         self.reader = Reader(services, version)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from barnabas.storage.compaction import offset_map, verdicts
+from barnabas.storage.compaction import verdicts
 from tests.golden.compaction_comparison import GOLDEN_SEEDS, Case, assert_same, clean_here, load
 
 
@@ -18,18 +18,16 @@ def test_a_log_is_cleaned_as_apache_kafka_did(cases: dict[int, Case], seed: int)
 
 
 @pytest.mark.quick(cases=6)
-@pytest.mark.parametrize(("verdicts_max", "waiting_max"), [(0, 1), (40, 20), (1 << 20, 1), (1 << 20, 20)])
+@pytest.mark.parametrize("verdicts_max", [0, 40, 1 << 20])
 @pytest.mark.parametrize("seed", GOLDEN_SEEDS[:8])
 def test_a_log_is_cleaned_as_kafka_did_also_with_small_memory_limits(
     cases: dict[int, Case],
     seed: int,
     verdicts_max: int,
-    waiting_max: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Otherwise small logs would never reach the limits on pending keys and on verdicts."""
+    """Otherwise small logs would never reach the limit on verdicts."""
     monkeypatch.setattr(verdicts, "VERDICTS_BYTES_MAX", verdicts_max)
-    monkeypatch.setattr(offset_map, "WAITING_KEYS_MAX", waiting_max)
     assert_same(clean_here(cases[seed]), cases[seed])
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import uuid_text
 from barnabas.controller.controller import Controller, NodeIdentity, TopicCreation
 from barnabas.metadata.formatting import open_log_dirs
@@ -36,7 +37,7 @@ def start(directory: Path, port: int) -> Controller:
     log = MetadataLog(
         directory=LogDirectory(disk, str(directory)),
         node_id=1,
-        clock=clock,
+        clock=Timeline(clock),
         entropy=entropy,
         # Snapshots come early, so that Apache Kafka has one to read.
         config=MetadataLogConfig(clean_stop_snapshot_bytes=0),
@@ -47,7 +48,7 @@ def start(directory: Path, port: int) -> Controller:
         controller_endpoint=voter,
         log_dirs=tuple(dirs.directory_ids.values()),
     )
-    controller = Controller(log=log, node=node, clock=clock, entropy=entropy)
+    controller = Controller(log=log, node=node, clock=Timeline(clock), entropy=entropy)
     controller.start()
     return controller
 

@@ -227,7 +227,7 @@ def test_our_commands_use_a_ticket_cache_or_the_jaas_file_of_kafkas_tools(
 
 
 def test_a_connection_logs_in_again_before_its_session_ends(broker, realm):
-    security = ClientSecurity.from_properties(over_tls(broker, realm))
+    security = ClientSecurity.from_lookup(over_tls(broker, realm).get)
     with closing(
         Connection("localhost", broker.tls_port, client_id="t", software_version="1", security=security)
     ) as one:

@@ -68,7 +68,7 @@ def test_a_rejected_key_is_tried_once_until_the_keytab_has_other_keys(own_realm,
     new = outdate(own_realm, "alice", old)
     properties = kerberos.client_properties(own_realm, "alice")
     properties["sasl.jaas.config"] = properties["sasl.jaas.config"].replace(new, str(old))
-    clients = [ClientSecurity.from_properties(properties).credentials for _ in range(2)]
+    clients = [ClientSecurity.from_lookup(properties.get).credentials for _ in range(2)]
     until_s = time.monotonic() + 3.5
     while time.monotonic() < until_s:
         old.touch()

@@ -149,7 +149,7 @@ class Checker:
         broker = world.broker
         directory = broker.logs.directories[0]
         expect(directory.online, f"the log directory is offline: {directory.failure}")
-        expect(not broker.logs.unopened, f"logs were not opened: {broker.logs.unopened}")
+        expect(not broker.logs.registry.unopened, f"logs were not opened: {broker.logs.registry.unopened}")
         known_ids = {topic.topic_id for topic in world.topics}
         for topic in world.topics:
             topic.check(broker.image, known_ids)
@@ -160,7 +160,7 @@ class Checker:
         }
         found: dict[LogKey, list[StoredBatch]] = {}
         digest: dict[str, Any] = {"topics": sorted(broker.image.topics)}
-        for log in broker.logs.logs.values():
+        for log in broker.logs.registry.logs.values():
             expect(log.topic_id is not None, f"{log.name} has no topic id")
             batches = log_batches(log)
             found[log.name, log.topic_id] = batches
@@ -170,7 +170,7 @@ class Checker:
             if topic.state != "there":
                 continue
             for history in topic.histories:
-                opened = broker.logs.get(topic.name, history.partition)
+                opened = broker.logs.registry.get(topic.name, history.partition)
                 expect(opened is not None, f"{history.name} has no log")
                 assert opened is not None
                 expect(opened.topic_id == topic.topic_id, f"{history.name}: the log of another topic")

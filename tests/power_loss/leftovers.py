@@ -23,7 +23,7 @@ _SNAPSHOT_SUFFIX = ".snapshot"
 
 
 def check_leftovers(disk: MemoryDisk, logs: Any) -> None:
-    open_logs = {log.name: log for log in logs.logs.values()}
+    open_logs = {log.name: log for log in logs.registry.logs.values()}
     for name in disk.list_dir(ROOT):
         path = f"{ROOT}/{name}"
         # A temporary file left by a power loss is overwritten by the next write, so there is at most one.

@@ -8,9 +8,6 @@ from confluent_kafka import Producer
 from barnabas.base.uuids import uuid_text
 from barnabas.client.admin import create_partitions
 from barnabas.client.groups import commit_offsets
-from barnabas.client.selection import read_record
-from barnabas.redrive import origins
-from barnabas.redrive.dead_letters import parse_letter
 from barnabas.redrive.decision import LETTER_HEADER
 from barnabas.redrive.resend import Sender
 from harness.console import Visitor
@@ -235,14 +232,3 @@ def test_an_unconfirmed_record_that_release_0_8_0_sent_before_it_died_is_no_copy
     store_progress(kafka, dlq, version=3, unsure={origin: [0, 2]}, since_ms=1)
     redrive(kafka, f"{dlq} --purge")
     assert (values(kafka, origin)[2:], values(kafka, dlq)) == ([b"payment 4"], [])
-
-
-def test_the_released_methods_of_origins_still_judge_a_letter(kafka, topic):
-    origin, dlq = topic(), topic()
-    kafka.produce(origin, "old", "new", key="k")
-    kafka.produce(dlq, "old", key="k", headers=text_headers(origin))
-    with client(kafka) as cluster:
-        letter, reader = parse_letter(read_record(cluster, dlq, 0, 0)), origins.Origins(cluster)
-        assert reader.mismatch(letter, 0, *reader.records([letter], [])) == ""
-        list(reader.scan([letter]))
-        assert reader.is_superseded(letter)

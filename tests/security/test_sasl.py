@@ -152,7 +152,7 @@ def test_an_expired_token_gets_no_request_served_even_within_the_allowed_clock_s
 
 def test_the_client_renews_its_session_with_requests_in_flight(tmp_path, monkeypatch):
     monkeypatch.setattr("barnabas.security.sasl.client._RENEWAL_SHARE", 0)
-    security = ClientSecurity.from_properties(client_properties("alice"))
+    security = ClientSecurity.from_lookup(client_properties("alice").get)
     with (
         Secured(tmp_path, {"connections.max.reauth.ms": "200000"}) as broker,
         Cluster([("127.0.0.1", broker.port)], security=security) as cluster,

@@ -223,7 +223,7 @@ def test_a_token_endpoints_certificate_is_verified_with_the_jaas_modules_trust_s
             "sasl.oauthbearer.token.endpoint.url": f"https://127.0.0.1:{server.server_port}/{path}",
             "sasl.jaas.config": jaas("OAUTHBEARER", clientId="a", clientSecret="b", **options),
         }
-        return ClientSecurity.from_properties(properties).credentials.token()
+        return ClientSecurity.from_lookup(properties.get).credentials.token()
 
     certificates, context = Certificates(tmp_path), SSLContext(PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificates.keystore)

@@ -94,7 +94,7 @@ class GatedBroker(ThreadedBroker):
 
     def wait_for_appends(self, count):
         """Wait until so many records are appended, and check that later loop iterations add none."""
-        log, client = self.broker._logs.get(SYNCED, 0), self.client()
+        log, client = self.broker._logs.registry.get(SYNCED, 0), self.client()
         eventually(lambda: log.log_end_offset >= count, "the appends")
         for _ in range(20):
             client.end_offset(PLAIN)
@@ -168,7 +168,7 @@ def test_connections_share_syncs_and_each_gets_its_responses_in_order(scene: Gat
     assert all(own == sorted(own) for own in offsets)
     assert sorted(chain.from_iterable(offsets)) == list(range(1, 1 + 3 * CONNECTIONS))
     assert scene.disk.syncs < 3 * CONNECTIONS, "a sync for each append"
-    assert scene.broker._logs.group_commit.statistics().appends == 1 + 3 * CONNECTIONS
+    assert scene.broker._logs.registry.group_commit.statistics().appends == 1 + 3 * CONNECTIONS
 
 
 @pytest.mark.parametrize(("value_bytes", "sent", "started"), [(1, 20, 16), (300_000, 5, 4)])
@@ -305,7 +305,7 @@ def test_shutdown_acknowledges_after_the_sync_and_startup_finds_the_record(
     scene.wait()
     again = Broker(load_settings(overrides=[f"log.dirs={tmp_path}", "listeners=PLAINTEXT://127.0.0.1:0"]))
     again.start()
-    log = again._logs.get(SYNCED, 0)
+    log = again._logs.registry.get(SYNCED, 0)
     assert log is not None
     assert log.log_end_offset == 1
     again.stop(now=True)

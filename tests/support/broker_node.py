@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from barnabas.base.timeline import Timeline
 from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.metadata.formatting import LogDirs, open_log_dirs
 from barnabas.metadata.image import Endpoint
@@ -36,11 +37,11 @@ class Node:
         )
 
     def start(self, **static_configs: str) -> Controller:
-        dirs = self.format()
+        dirs, timeline = self.format(), Timeline(self.clock)
         log = MetadataLog(
             directory=LogDirectory(self.disk, DIRECTORY),
             node_id=1,
-            clock=self.clock,
+            clock=timeline,
             entropy=self.entropy,
             config=self.config,
         )
@@ -51,6 +52,6 @@ class Node:
             log_dirs=tuple(dirs.directory_ids.values()),
             static_configs={name.replace("_", "."): value for name, value in static_configs.items()},
         )
-        controller = Controller(log=log, node=identity, clock=self.clock, entropy=self.entropy)
+        controller = Controller(log=log, node=identity, clock=timeline, entropy=self.entropy)
         controller.start()
         return controller

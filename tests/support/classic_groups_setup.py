@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import Timeline
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicMember
 from barnabas.coordinator.classic.groups import ClassicGroups
 from barnabas.coordinator.model.config import GroupConfig
@@ -77,7 +78,7 @@ class ClassicDriver:
         context = GroupContext(
             image=MetadataImage(),
             config_of=lambda _: self.config,
-            clock=self.clock,
+            clock=Timeline(self.clock),
             entropy=self.entropy,
             timers=self.timers,
             metadata_offset=lambda: 0,

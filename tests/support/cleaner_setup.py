@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any
 
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.compaction.cleaning import InProcessCleaning
@@ -80,7 +81,7 @@ class CleanerHarness:
 
     def make_manager(self, directories: tuple[str, ...]) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=directories,
+            disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=directories,
             config_for=lambda topic: self.configs.get(topic, COMPACT),
             on_directory_failure=self.offline.append,
         )  # fmt: skip
@@ -92,9 +93,9 @@ class CleanerHarness:
 
     def _make_cleaner(self) -> LogCleaner:
         return LogCleaner(
-            self.manager,
+            self.manager.registry,
             config=self.config,
-            clock=self.clock,
+            clock=Timeline(self.clock),
             entropy=ZeroEntropy(),
             make_cleaning=self._make_cleaning,
             run_cleaning=lambda work, done: self.works.append((work, done)),

@@ -59,7 +59,7 @@ class Groups:
             config_of=lambda group_id: self.config,
             controller=controller,
             replicas=broker.manager,
-            clock=broker.clock,
+            clock=broker.timeline,
             entropy=SystemEntropy(),
             wheel=broker.wheel,
             call_soon=broker.soon.append,

@@ -16,6 +16,7 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import Timeline
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import GroupContext
@@ -165,6 +166,7 @@ class GroupHost:
         self._is_running = False
         self._waiting: deque[Callable[[], None]] = deque()
         self.dispatcher = Dispatcher()
+        self.timeline = Timeline(self.clock)
         self.dispatcher.services = self._services()
         self._start()
         self._replay_metadata(messages.FeatureLevelRecord(name="group.version", feature_level=1))
@@ -178,6 +180,8 @@ class GroupHost:
             node_id=NODE_ID,
             rack=None,
             clock=self.clock,
+            timeline=self.timeline,
+            fetches=SimpleNamespace(),
             image=self.image,
             controller=SimpleNamespace(metadata_offset=0),  # type: ignore[arg-type]
             replicas=SimpleNamespace(),  # type: ignore[arg-type]
@@ -198,7 +202,7 @@ class GroupHost:
         context = GroupContext(
             image=self.image,
             config_of=lambda group_id: self.configs.get(group_id, self.config),
-            clock=self.clock,
+            clock=self.timeline,
             entropy=self._entropy,
             timers=self.timers,
             metadata_offset=lambda: self._metadata_offset,

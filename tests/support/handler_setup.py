@@ -5,6 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from barnabas.base.entropy import SystemEntropy
+from barnabas.base.timeline import Timeline
 from barnabas.coordinator.transactions.producer_ids import ProducerIds
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.dispatch import Dispatcher
@@ -82,7 +83,7 @@ def replay(image: MetadataImage, *records: messages.Message) -> None:
         image.replay(VersionedRecord(record), delta)
 
 
-def services_with(replicas: Any, fetches: Any = None) -> Services:
+def services_with(replicas: Any, fetches: Any) -> Services:
     """Return the services of a broker that leads one topic of two partitions, `events`."""
     image = MetadataImage()
     replay(
@@ -102,11 +103,13 @@ def services_with(replicas: Any, fetches: Any = None) -> Services:
             for number in range(2)
         ),
     )
+    clock = ManualClock()
     return Services(
         cluster_id="cluster",
         node_id=1,
         rack=None,
-        clock=ManualClock(),
+        clock=clock,
+        timeline=Timeline(clock),
         image=image,
         controller=SimpleNamespace(
             metadata_offset=5, log=SimpleNamespace(quorum=SimpleNamespace(kraft_version=1))

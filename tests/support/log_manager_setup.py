@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log import Log
@@ -24,7 +25,7 @@ class LogManagerHarness:
 
     def new(self, **options: Any) -> LogManager:
         return LogManager(
-            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=self.directories,
+            disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=self.directories,
             config_for=lambda _: self.config, on_directory_failure=self.failed.append, **options,
         )  # fmt: skip
 

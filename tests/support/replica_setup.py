@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import NULL_UUID
 from barnabas.fetch.service import FetchService
 from barnabas.metadata.image import MetadataDelta, MetadataImage
@@ -24,6 +25,7 @@ from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.loading.evidence import without_checkpoints
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -50,8 +52,8 @@ BATCH_BYTES = len(batch())
 class Logs:
     """A fake log manager that opens logs on an in-memory disk."""
 
-    def __init__(self, clock: ManualClock) -> None:
-        self.clock = clock
+    def __init__(self, clock: ManualClock, timeline: Timeline) -> None:
+        self.clock, self.timeline = clock, timeline
         self.disk = MemoryDisk()
         self.disk.make_dirs("/data")
         self.directory = LogDirectory(self.disk, "/data")
@@ -82,11 +84,12 @@ class Logs:
                 topic=topic,
                 partition=partition,
                 config=config,
-                clock=self.clock,
+                clock=self.timeline,
                 cache=self.cache,
                 deletions=self.deletions,
                 random_below=lambda bound: 0,
                 topic_id=topic_id,
+                evidence=without_checkpoints(config),
             )
             log = self.logs[key] = open_log(opening).log
         return log
@@ -124,15 +127,16 @@ class Broker:
 
     def __init__(self, partitions: int = 1, *, config: LogConfig | None = None, **options: Any) -> None:
         self.clock = ManualClock()
+        self.timeline = Timeline(self.clock)
         self.wheel = TimerWheel(self.clock.monotonic_ms())
         self.soon: deque[Callable[[], None]] = deque()
-        self.logs = Logs(self.clock)
+        self.logs = Logs(self.clock, self.timeline)
         self.image = MetadataImage()
         self.configs: dict[str, LogConfig] = {TOPIC: config or LogConfig()}
         own = {name: options.pop(name, None) for name in ("select_replica", "is_throttled", "verifier")}
         self.manager = ReplicaManager(
             local_id=LOCAL_ID,
-            clock=self.clock,
+            clock=self.timeline,
             wheel=self.wheel,
             call_soon=self.soon.append,
             log_manager=self.logs,
@@ -140,7 +144,7 @@ class Broker:
             log_config_for=lambda topic: self.configs.get(topic, LogConfig()),
             **options,
         )
-        self.fetches = FetchService(self.manager, clock=self.clock, call_soon=self.soon.append, **own)
+        self.fetches = FetchService(self.manager, clock=self.timeline, call_soon=self.soon.append, **own)
         self.logs.directory._on_failure = lambda directory, error: self.manager.log_directory_failed(
             directory
         )

@@ -96,7 +96,7 @@ class ToyCoordinator:
             config=self.config,
             codec=RecordCodec("group_records"),
             replicas=self.broker.manager,
-            clock=self.broker.clock,
+            clock=self.broker.timeline,
             wheel=self.broker.wheel,
             call_soon=self.broker.soon.append,
             make_shard=self._make,

@@ -1,10 +1,13 @@
 """A log on a given disk for tests, with few arguments and a manual clock."""
 
+from dataclasses import replace
 from typing import Any
 
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.loading.evidence import without_checkpoints
 from barnabas.storage.loading.recovery import OpeningLog, OpenResult, open_log
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -56,10 +59,17 @@ class LogHarness:
         """Bring the log directory back online."""
         self.directory = LogDirectory(self.disk, self.root, lambda _, error: self.failures.append(error))
 
-    def open_result(self, **options: Any) -> OpenResult:
+    def open_result(
+        self, *, log_start_offset=0, recovery_point=0, known_end=None, clean=False, **options: Any
+    ) -> OpenResult:
+        """Open the log as a broker would that found these checkpoints and this kind of shutdown."""
+        evidence = without_checkpoints(self.config, log_start_offset)
+        options.setdefault(
+            "evidence", replace(evidence, clean=clean, scan_from=recovery_point, known_end=known_end)
+        )
         opening = OpeningLog(
             directory=self.directory, path=self.path, topic=self.topic, partition=0,
-            config=self.config, clock=self.clock, cache=self.cache, deletions=self.deletions,
+            config=self.config, clock=Timeline(self.clock), cache=self.cache, deletions=self.deletions,
             random_below=lambda limit: limit - 1, **options,
         )  # fmt: skip
         return open_log(opening)

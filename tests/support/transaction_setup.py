@@ -79,7 +79,7 @@ class Transactions:
             groups=lambda: groups,
             controller=controller,
             replicas=broker.manager,
-            clock=broker.clock,
+            clock=broker.timeline,
             wheel=broker.wheel,
             call_soon=broker.soon.append,
             was_clean=was_clean,

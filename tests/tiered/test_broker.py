@@ -396,7 +396,7 @@ def test_a_config_that_goes_missing_in_a_running_broker_keeps_the_remote_records
     with ThreadedBroker(tmp_path / "data", *map("=".join, settings.items())) as node, connect(node) as wire:
         fill(wire, "t")
         # AlterConfigs refuses this change, but a snapshot of restored metadata can bring it.
-        log = node.broker._logs.get("t", 0)
+        log = node.broker._logs.registry.get("t", 0)
         log.config = replace(log.config, remote_storage_enable=False)
         for name in ("u", "v"):  # they show that several rounds have run
             fill(wire, name)

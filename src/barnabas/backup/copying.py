@@ -86,7 +86,7 @@ def verify(copies: Sequence[Copy], on_progress: OnProgress, *, advice: str) -> t
         BackupError: a copy is damaged. The message ends with `advice`.
     """
     found = Examination(roots=[RootReport(path=one.path) for one in copies])
-    examine_locked(found, jobs=1, tell=lambda _, done, count: on_progress("verifying", done, count))
+    examine_locked(found, jobs=1, on_progress=lambda _, done, count: on_progress("verifying", done, count))
     warnings = []
     for finding in found.all_findings():
         if finding.severity is Severity.NOTE or os.path.basename(finding.file) == INCOMPLETE:

@@ -143,7 +143,9 @@ def command(
     progress = _Progress(quiet=quiet)
     silence_logging(context)
     try:
-        found = examine(roots, jobs=jobs, live=live, must_lock=repair is not None, tell=progress.update)
+        found = examine(
+            roots, jobs=jobs, live=live, must_lock=repair is not None, on_progress=progress.update
+        )
     except CannotExamineError as error:
         print_error(str(error))
         context.exit(EXIT_USAGE)
@@ -219,7 +221,8 @@ def _repair(
     scope: Scope,
     jobs: int,
 ) -> int:
-    from barnabas.offline.doctor.repair import CannotRepairError, repair
+    from barnabas.offline.doctor.findings import CannotRepairError
+    from barnabas.offline.doctor.repair import repair
     from barnabas.offline.doctor.restore import repair_from, restore_partition
 
     findings = _summary_json(found)["findings"]

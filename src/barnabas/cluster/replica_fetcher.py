@@ -65,7 +65,6 @@ class Following:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: how far the log end offset is below the leader's high watermark.
         is_restoring: the replica's state is being rebuilt from tiered storage.
-        has_more, salvage_tried_at: have no effect.
         confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
@@ -83,8 +82,6 @@ class Following:
     is_paused: bool = False
     is_restoring: bool = False
     has_fetched: bool = False
-    has_more: bool = False
-    salvage_tried_at: int = -1
     problem: str | None = None
     failing_since_ms: int | None = None
     confirmed_gap: int = -1

@@ -43,8 +43,7 @@ class ReplicaRepair:
     """Hands over the partitions whose damage stays, and hosts the repaired ones. Call `start` once.
 
     Args:
-        ranges: repairs them. Without it, nothing is done.
-        consent, lag_max_ms: have no effect.
+        ranges: repairs them.
 
     Attributes:
         report: tells the controller the directories of these partitions.
@@ -58,9 +57,7 @@ class ReplicaRepair:
         fetchers: ReplicaFetchers,
         *,
         peers: Peers,
-        consent: object = None,  # noqa: ARG002
-        ranges: LogRepair | None = None,
-        lag_max_ms: int = 0,  # noqa: ARG002
+        ranges: LogRepair,
     ) -> None:
         self._controller = controller
         self._image = controller.image
@@ -74,12 +71,11 @@ class ReplicaRepair:
         self._ranges = ranges
         self._is_running = False
         self.report: Callable[[Iterable[PartitionId]], None] = lambda _: None
-        if ranges is not None:
-            ranges.replicas = self._others
-            ranges.listeners.append(self._attempted)
+        ranges.replicas = self._others
+        ranges.listeners.append(self._attempted)
 
     def start(self) -> None:
-        if not self._is_running and self._ranges is not None:
+        if not self._is_running:
             self._is_running = True
             self._controller.quorum.connector.call_later(0, partial(self._step, self._ranges))
 

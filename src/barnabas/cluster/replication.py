@@ -65,7 +65,7 @@ class Replication:
         self,
         logs: LogManager,
         report: Callable[[Iterable[PartitionId]], None],
-        ranges: LogRepair | None = None,
+        ranges: LogRepair,
     ) -> None:
         """From now on, repair a corrupt replica from the other replicas.
 

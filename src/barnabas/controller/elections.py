@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.partition_changes import Election, PartitionRules
-from barnabas.metadata.image import NO_LEADER, MetadataImage, PartitionImage, TopicImage
+from barnabas.metadata.image import NO_LEADER, PartitionImage, TopicImage
 from barnabas.metadata.records import VersionedRecord
 
 
@@ -19,13 +19,6 @@ class ElectionResult:
     partition: int
     error: ErrorCode = ErrorCode.NONE
     message: str | None = None
-
-
-def election_results(
-    image: MetadataImage, election_type: int, partitions: Sequence[tuple[str, int]] | None
-) -> list[ElectionResult]:
-    """Return the result that a leader election would have for each partition, without running it."""
-    return plan_elections(PartitionRules(image), election_type, partitions)[1]
 
 
 def plan_elections(

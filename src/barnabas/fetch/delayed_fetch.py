@@ -54,7 +54,7 @@ class DelayedFetch(DelayedOperation):
     Args:
         watched: the partition of each entry of `requests`; also the purgatory keys.
         positions: the position of each fetch offset.
-        answer: reads again and calls `respond`.
+        serve: reads again and calls `respond`.
         is_throttled: None never throttles followers.
         fast: set if the fast path parked the fetch.
         owner: the connection.
@@ -83,9 +83,8 @@ class DelayedFetch(DelayedOperation):
         positions: tuple[LogOffsetMetadata, ...],
         respond: Callable[[FetchOutcome], None],
         parked_us: int,
-        answer: "Callable[[DelayedFetch, FetchReason], None]",
+        serve: "Callable[[DelayedFetch, FetchReason], None]",
         is_throttled: IsThrottled | None = None,
-        shared_reads: object = None,  # noqa: ARG002 - released, and a wrapper would slow parking
         fast: FastFetch | None = None,
         owner: Hashable | None = None,
     ) -> None:
@@ -98,7 +97,7 @@ class DelayedFetch(DelayedOperation):
         self.positions = positions
         self.respond = respond
         self.parked_us = parked_us
-        self._serve = answer
+        self._serve = serve
         self._is_throttled = is_throttled
 
     def to_read(self) -> Sequence[FetchPartition]:
@@ -180,7 +179,7 @@ def reason_to_respond_now(
 
     Args:
         asked: the number of partitions, including those that a session skips as unchanged.
-        notable: an error, a diverging epoch or a preferred replica, from `FetchReader.read_partitions`.
+        notable: an error, a diverging epoch or a preferred replica, from `FetchReader.read`.
     """
     if params.max_wait_ms <= 0:
         return FetchReason.NO_WAIT

@@ -109,7 +109,7 @@ class FetchReader:
         """Return the state of a read that raises ColdReadError instead of blocking, a few times."""
         return ReadAttempt(self._cold_tries_max)
 
-    def read_partitions(
+    def read(
         self,
         params: FetchParams,
         requests: Sequence[FetchPartition],

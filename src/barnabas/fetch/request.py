@@ -161,8 +161,6 @@ class PendingFetch:
         params: FetchParams,
         session: FetchSession | None,
         permitted: Permitted | None = None,
-        *,
-        asked: object = None,  # noqa: ARG002 - released, and a wrapper would slow parking
     ) -> None:
         self._context = context
         self._params = params
@@ -274,7 +272,9 @@ class PendingFetch:
                 session_id = self._open_session(outcome)
             if outcome.records_bytes:
                 note_records(context, outcome.records_bytes)
-            write_response(context, session_id, partitions, results, self._failed, from_follower)
+            write_response(
+                context, session_id, partitions, results, self._failed, from_follower=from_follower
+            )
         except Exception:
             _log.exception("internal error while responding to %s; please report this", context)
             outcome.release()

@@ -27,12 +27,13 @@ Failed = Sequence[tuple[FetchPartition, ErrorCode]]
 """Requested partitions that do not exist or may not be read."""
 
 
-def write_response(  # noqa: PLR0917 - a released signature
+def write_response(
     context: FetchContext,
     session_id: int,
     partitions: Sequence[FetchPartition],
     results: Sequence[FetchPartitionResult],
     failed: Failed,
+    *,
     from_follower: bool,
 ) -> None:
     """Send the response: the results, then the failed partitions (F8). The connection frees the slices."""

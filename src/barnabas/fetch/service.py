@@ -163,7 +163,7 @@ class FetchService:
             self._replicas.steps.run(self._serve_in_steps(fetch))
             return
         try:
-            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read_partitions(
+            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read(
                 fetch.params, fetch.requests, attempt=fetch.attempt, is_first=fetch.reason is None
             )
         except ColdReadError as cold:
@@ -252,7 +252,7 @@ class FetchService:
             if is_gone(fetch.owner):  # it may close between a wait's end and this step
                 return
             try:
-                results, fetch.records_bytes, urgent = self.reader.read_partitions(
+                results, fetch.records_bytes, urgent = self.reader.read(
                     fetch.params,
                     fetch.requests[done : done + step],
                     attempt=fetch.attempt,
@@ -293,7 +293,7 @@ class FetchService:
             positions=positions,
             respond=respond,
             parked_us=parked_us,
-            answer=self._complete,
+            serve=self._complete,
             is_throttled=self._is_throttled,
             fast=fast,
             owner=owner,

@@ -90,10 +90,11 @@ class FetchSession:
         "uses_topic_ids",
     )
 
-    def __init__(  # noqa: PLR0917 - a released signature
+    def __init__(
         self,
         session_id: int,
         partitions: dict[PartitionKey, CachedPartition],
+        *,
         uses_topic_ids: bool,
         privileged: bool,
         now_ms: int,

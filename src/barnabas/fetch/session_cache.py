@@ -116,11 +116,11 @@ class FetchSessionCache:
         session = FetchSession(
             shard.unused_id(),
             partitions,
-            uses_topic_ids,
-            privileged,
-            now_ms,
-            client_id[:KEPT_NAME_CHARS_MAX],
-            client_host,
+            uses_topic_ids=uses_topic_ids,
+            privileged=privileged,
+            now_ms=now_ms,
+            client_id=client_id[:KEPT_NAME_CHARS_MAX],
+            client_host=client_host,
         )
         shard.add(session)
         self._created += 1

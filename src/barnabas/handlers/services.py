@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
-from barnabas.base.timeline import Timeline
 from barnabas.fetch.client_limits import note_close
 from barnabas.fetch.history import FetchHistory
 from barnabas.fetch.link_limits import LinkLimits
@@ -15,6 +14,7 @@ from barnabas.handlers.request_log import RequestLog
 
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
+    from barnabas.base.timeline import Timeline
     from barnabas.cluster.peers import Peers
     from barnabas.cluster.replication import Replication
     from barnabas.controller.controller import Controller
@@ -67,7 +67,6 @@ class Services:
         advertised_apis: the versions that ApiVersions reports, by API key.
         release: the Kafka release that clients are limited to, if any.
         unlimited_listeners: those on which all API versions are served despite `release`.
-        fetches: if omitted, `replicas` must serve fetches itself.
         authorizer: None allows everything.
         quotas, metering: None until a client quota is set. A controller does no metering.
         fast_path: is offered Produce, Fetch and OffsetCommit requests first; None on a controller.
@@ -83,9 +82,11 @@ class Services:
     node_id: int
     rack: str | None
     clock: Clock
+    timeline: Timeline
     image: MetadataImage
     controller: Controller
     replicas: ReplicaManager
+    fetches: FetchService
     logs: LogManager
     producer_ids: ProducerIds
     fetch_sessions: FetchSessionCache
@@ -93,7 +94,6 @@ class Services:
     advertised_apis: Mapping[int, range]
     release: KafkaRelease | None = None
     unlimited_listeners: frozenset[str] = frozenset()
-    fetches: FetchService = None  # type: ignore[assignment]
     advertised: dict[str, Endpoint] = field(default_factory=dict)
     request_log: RequestLog = field(default_factory=RequestLog)
     fetch_history: FetchHistory = field(default_factory=FetchHistory)
@@ -114,12 +114,6 @@ class Services:
     make_shares: Callable[[], ShareGroups] | None = None
     made_shares: ShareGroups | None = None
     link_limits: LinkLimits = field(default_factory=LinkLimits)
-    timeline: Timeline = None  # type: ignore[assignment]
-
-    def __post_init__(self) -> None:
-        self.fetches = self.fetches or cast("FetchService", self.replicas)
-        clock = self.clock  # programs that are older than the field `timeline` pass only this
-        self.timeline = self.timeline or (clock if isinstance(clock, Timeline) else Timeline(clock))
 
     def release_for(self, connection: ClientConnection) -> KafkaRelease | None:
         """Return the Kafka release whose API versions a connection is limited to, or None."""

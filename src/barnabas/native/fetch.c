@@ -1,5 +1,5 @@
 /* One read of all partitions of a fetch under its byte limit, and the response if it need not wait. The references
- * are FetchReader.read_partitions in fetch/reader.py and FetchSession.select_changed in fetch/session.py. */
+ * are FetchReader.read in fetch/reader.py and FetchSession.select_changed in fetch/session.py. */
 #include "fast_path.h"
 
 typedef struct {

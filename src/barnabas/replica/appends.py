@@ -268,7 +268,12 @@ class Appends:
     ) -> None:
         clock = self._clock
         operation = DelayedProduce(
-            clock.monotonic_ms() + timeout_ms, waiting, results, respond, clock.monotonic_us, parked_us
+            clock.monotonic_ms() + timeout_ms,
+            waiting,
+            results,
+            respond,
+            now_us=clock.monotonic_us,
+            parked_us=parked_us,
         )
         self._produces.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 

@@ -32,12 +32,13 @@ class DelayedProduce(DelayedOperation):
 
     __slots__ = ("_epochs", "_now_us", "_waiting", "parked_us", "respond", "results")
 
-    def __init__(  # noqa: PLR0917 - a released signature
+    def __init__(
         self,
         deadline_ms: int,
         waiting: list[Undecided],
         results: list[AppendPartitionResult],
         respond: Callable[[AppendOutcome], None],
+        *,
         now_us: Callable[[], int],
         parked_us: int = -1,
     ) -> None:

@@ -82,7 +82,6 @@ class FetchParams:
     """
 
     __slots__ = (
-        "__weakref__",  # for compat/fetch_params.py
         "client_metadata",
         "fetch_only_leader",
         "is_from_follower",

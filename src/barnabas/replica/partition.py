@@ -546,13 +546,8 @@ class Partition:
         _, own_end_offset = self.log.leader_epochs.end_offset_for(epoch, self.log.log_end_offset)
         return leader_end_offset if own_end_offset < 0 else min(own_end_offset, leader_end_offset)
 
-    def restart_at(self, offset: int) -> None:
-        """Delete all records and restart the log, empty, at `offset` (R12)."""
-        self.restart_step(offset)
-        self.log.sync_cut()
-
     def restart_step(self, offset: int) -> None:
-        """Delete all records and restart the log at `offset`. The caller syncs."""
+        """Delete all records and restart the log at `offset` (R12). The caller syncs."""
         self.log.truncation.restart_step(offset)
         self._set_high_watermark(offset)
 

@@ -208,7 +208,7 @@ class ReplicaManager:
         """Respond once each partition has replicated its offset, failed or timed out; True if immediately."""
         clock, results = self.clock, [result for result, _, _ in waiting]
         operation = DelayedProduce(
-            clock.monotonic_ms() + timeout_ms, waiting, results, respond, clock.monotonic_us
+            clock.monotonic_ms() + timeout_ms, waiting, results, respond, now_us=clock.monotonic_us
         )
         return self._produces.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 

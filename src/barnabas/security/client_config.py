@@ -46,11 +46,6 @@ class ClientSecurity:
     unused_options: tuple[str, ...] = ()
 
     @classmethod
-    def from_properties(cls, properties: Mapping[str, str]) -> "ClientSecurity":
-        """Read `security.protocol`, `ssl.*` and `sasl.*`, or raise SecurityConfigError."""
-        return cls.from_lookup(properties.get)
-
-    @classmethod
     def from_lookup(
         cls, get: Lookup, options: Mapping[str, str] | None = None, choose_key: ChooseKey | None = None
     ) -> "ClientSecurity":

@@ -120,7 +120,7 @@ class ControllerNode:
         settings, controller = self._settings, self.controller
         session_ms = settings.integer("broker.session.timeout.ms")
         broker_parts: dict[str, Any] = dict.fromkeys(
-            ("replicas", "logs", "producer_ids", "fetch_sessions", "rack")
+            ("replicas", "fetches", "logs", "producer_ids", "fetch_sessions", "rack")
         )
         strict = strict_routes() if settings.is_strict else {}
         forwarded = {key: strict.get(key, route) for key, route in FORWARDED_ROUTES.items()}

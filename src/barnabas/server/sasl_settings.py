@@ -228,10 +228,10 @@ class SaslListeners:
         if keytab is None:
             raise SecurityConfigError("a listener's Krb5LoginModule needs useKeyTab=true")
         kerberos_config.load_library()
-        from barnabas.security.sasl import kerberos  # noqa: PLC0415 - needs an extra
+        from barnabas.security.sasl import gss, kerberos  # noqa: PLC0415 - needs an extra
 
         key = kerberos.service_key(*keytab)
-        texts, realm = own["sasl.kerberos.principal.to.local.rules"], kerberos.default_realm()
+        texts, realm = own["sasl.kerberos.principal.to.local.rules"], gss.default_realm()
         if not realm and "DEFAULT" in texts:
             _log.warning(
                 "listener %s: krb5.conf has no default_realm, so the rule DEFAULT of "

@@ -20,6 +20,7 @@ from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.group_commit import GroupCommit
 from barnabas.storage.letter_case import require_free_name
 from barnabas.storage.loading.directory_loading import LoadedDirectory
+from barnabas.storage.loading.evidence import without_checkpoints
 from barnabas.storage.loading.recovery import OpeningLog, open_log, repair_advice
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
@@ -181,9 +182,8 @@ class LogRegistry:
         log_start_offset: int = 0,
     ) -> Log:
         """Open or create a log, ignoring checkpoints; `add` registers it. Raises KAFKA_STORAGE_ERROR."""
-        opening = self.opening_of(
-            directory, key, path, config, topic_id=topic_id, log_start_offset=log_start_offset
-        )
+        evidence = without_checkpoints(config, log_start_offset)
+        opening = self.opening_of(directory, key, path, config, topic_id=topic_id, evidence=evidence)
         return open_log(opening).log
 
     def opening_of(

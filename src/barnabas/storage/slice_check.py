@@ -30,7 +30,6 @@ class SliceToCheck:
         position, length: the slice's byte range, which starts with a batch.
         walk_from: the position of an earlier batch, or `position` if there is none.
         offset_limit: the segment's exclusive end offset.
-        may_skip: has no effect, because a gap alone is never corruption.
         epochs: the leader epochs from that of `fetch_offset` on; empty if unknown.
     """
 
@@ -41,7 +40,6 @@ class SliceToCheck:
     base_offset: int
     fetch_offset: int
     offset_limit: int
-    may_skip: bool = True
     epochs: Sequence[EpochEntry] = ()
 
 
@@ -90,27 +88,27 @@ class _GuardedReads:
             self._guarded_to += len(part)
 
 
-def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
+def check_slice(file: DiskFile, wanted: SliceToCheck) -> CheckedSlice:
     """Verify a slice's CRCs, offsets and epochs; return where the valid batches end. Raises OSError.
 
     Runs on any thread that holds a lease.
     """
-    start, before = question.position, _last_head(file, question.walk_from, question.position)
-    due = question.base_offset if before is None else before.last_offset + 1
+    start, before = wanted.position, _last_head(file, wanted.walk_from, wanted.position)
+    due = wanted.base_offset if before is None else before.last_offset + 1
     reads = _GuardedReads(file, start)
     verifier = reads.verifier = Verifier(
-        reads.read, question.segment_size, position=start, next_offset=due, limit=question.offset_limit,
-        epochs=question.epochs, piece_bytes=_READ_BYTES,
+        reads.read, wanted.segment_size, position=start, next_offset=due, limit=wanted.offset_limit,
+        epochs=wanted.epochs, piece_bytes=_READ_BYTES,
     )  # fmt: skip
     damage = None
-    if before is not None and due <= question.fetch_offset:
+    if before is not None and due <= wanted.fetch_offset:
         # That batch may contain the fetch offset, because its last offset delta may be the corrupt field.
         first = verifier.head_at(start)
-        is_skipped = first is not None and first.base_offset > question.fetch_offset
+        is_skipped = first is not None and first.base_offset > wanted.fetch_offset
         if is_skipped and not is_sound(file.read_at, before.position, start):
             damage = f"the CRC of the batch at byte {before.position}, before the slice, is wrong"
     if damage is None:
-        deque(verifier.batches(start + question.length), maxlen=0)
+        deque(verifier.batches(start + wanted.length), maxlen=0)
         if verifier.flaw is not None:
             damage = f"{verifier.flaw.what} at byte {verifier.position}"
         elif verifier.position == start:
@@ -119,7 +117,7 @@ def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
     return CheckedSlice(
         good_end=verifier.position,
         damage=damage,
-        misled=before is not None and due > question.fetch_offset,
+        misled=before is not None and due > wanted.fetch_offset,
         guard=SliceGuard(crc32c, reads.checksums, verifier.position - start),
     )
 

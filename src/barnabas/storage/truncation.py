@@ -19,7 +19,7 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.replay import rebuild_producers, replay_in_steps
 from barnabas.storage.segment import LogSegment
 from barnabas.system.disk import TEMPORARY_SUFFIX, FileReplacements
-from barnabas.timing.steps import StepRunner, Steps, in_thread
+from barnabas.timing.steps import Steps, in_thread
 
 if TYPE_CHECKING:
     from barnabas.storage.log import Log
@@ -124,10 +124,6 @@ class LogTruncation:
             log.delete_segment(last, with_snapshot=False)
             self._start_segment(last.base_offset)
 
-    def truncate_fully(self, new_start_offset: int) -> None:
-        self.restart_step(new_start_offset)
-        self._log.sync_cut()
-
     def restart_step(self, new_start_offset: int) -> None:
         """Delete all segments and restart the log at `new_start_offset`. The caller syncs."""
         log = self._log
@@ -149,17 +145,6 @@ class LogTruncation:
         except OSError as error:
             raise log.directory.failed(error, f"truncating {log.name}") from error
 
-    def restart_after_remote(
-        self, offset: int, epochs: Sequence[tuple[int, int]], snapshot: bytes, batches: bytes = b""
-    ) -> None:
-        """Delete all segments and continue at `offset`. The log start stays: the remote tier has the rest.
-
-        Args:
-            epochs, snapshot, batches: the leader epochs and the two producer state files as of `offset`.
-        """
-        self.restart_step(self._log.log_start_offset)
-        StepRunner().run(self.continue_after_remote(offset, epochs, snapshot, batches, lambda: True))
-
     def continue_after_remote(
         self,
         offset: int,
@@ -170,9 +155,12 @@ class LogTruncation:
     ) -> Steps[None]:
         """Restart an emptied log at `offset`, and write its leader epochs and producer state durably.
 
-        This is the part of `restart_after_remote` that follows `restart_step`. The caller syncs the new
-        segment's name, as after `truncate_step`. Does nothing if the log changes meanwhile or `is_wanted`
-        becomes false. Calls must not overlap.
+        Call `restart_step` first, with the log start offset: the remote tier has the records in between.
+        The caller syncs the new segment's name, as after `truncate_step`. Does nothing if the log changes
+        meanwhile or `is_wanted` becomes false. Calls must not overlap.
+
+        Args:
+            epochs, snapshot, batches: the leader epochs and the two producer state files as of `offset`.
         """
         log = self._log
         directory, path, moves, end = log.directory, log.path, log.moves, log.log_end_offset_metadata

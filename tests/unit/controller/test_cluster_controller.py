@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.config.settings import load_settings
 from barnabas.controller.config_changes import ConfigAlteration, ResourceAlteration
@@ -51,7 +52,7 @@ class Cluster:
     def start(self, *more):
         settings = load_settings(overrides=["process.roles=controller", "node.id=100", "log.dirs=/c", *more])
         self.node = ControllerNode(
-            settings, clock=self.clock, disk=self.disk, entropy=self.entropy, wheel=self.wheel
+            settings, clock=Timeline(self.clock), disk=self.disk, entropy=self.entropy, wheel=self.wheel
         )
         self.node.start()
         self.controller, self.image = self.node.controller, self.node.controller.image

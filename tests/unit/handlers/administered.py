@@ -2,6 +2,7 @@
 
 from types import MappingProxyType
 
+from barnabas.base.timeline import Timeline
 from barnabas.config.settings import load_settings
 from barnabas.coordinator.groups.coordinator import GroupCoordinator
 from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
@@ -39,18 +40,18 @@ def administered(**static_configs: str) -> Services:
     def config_for(topic: str):
         return configs.of(controller.image.config(ConfigResourceType.TOPIC, topic))
 
-    directories = list(DIRECTORIES)
+    directories, timeline = list(DIRECTORIES), Timeline(node.clock)
     logs = LogManager(
-        disk=node.disk, clock=node.clock, entropy=node.entropy, directories=directories, config_for=config_for
+        disk=node.disk, clock=timeline, entropy=node.entropy, directories=directories, config_for=config_for
     )
     logs.start()
     wheel = TimerWheel(node.clock.monotonic_ms())
     replicas = ReplicaManager(
         local_id=1,
-        clock=node.clock,
+        clock=timeline,
         wheel=wheel,
         call_soon=lambda call: None,
-        log_manager=logs,
+        log_manager=logs.registry,
         image=controller.image,
         log_config_for=config_for,
     )
@@ -64,7 +65,7 @@ def administered(**static_configs: str) -> Services:
             current_settings=lambda: settings,
             controller=controller,
             replicas=replicas,
-            clock=node.clock,
+            clock=timeline,
             entropy=node.entropy,
             wheel=wheel,
             call_soon=lambda call: None,
@@ -81,7 +82,7 @@ def administered(**static_configs: str) -> Services:
             was_clean=True,
             controller=controller,
             replicas=replicas,
-            clock=node.clock,
+            clock=timeline,
             wheel=wheel,
             call_soon=lambda call: None,
             cold_reads=None,
@@ -94,6 +95,7 @@ def administered(**static_configs: str) -> Services:
         cluster_id="cluster",
         node_id=1,
         rack=None,
+        timeline=timeline,
         clock=node.clock,
         image=controller.image,
         controller=controller,

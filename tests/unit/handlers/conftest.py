@@ -53,7 +53,7 @@ def replicas() -> FakeReplicas:
 
 @pytest.fixture
 def services(replicas: FakeReplicas) -> Services:
-    return services_with(replicas)
+    return services_with(replicas, replicas)
 
 
 @pytest.fixture

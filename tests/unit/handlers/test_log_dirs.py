@@ -56,7 +56,7 @@ def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, servi
     assert ask("logs/a") == ask(other + "/") == ErrorCode.LOG_DIR_NOT_FOUND
     assert ask(other, topic="x" * 240) == ErrorCode.INVALID_TOPIC_EXCEPTION
     assert ask(other, partition=9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert services.logs.placement.candidates(TopicPartition("alpha", 9)) == [target]
+    assert services.logs.registry.placement.candidates(TopicPartition("alpha", 9)) == [target]
     assert not begun
     target.cordoned = True
     assert ask(other) == ErrorCode.INVALID_REPLICA_ASSIGNMENT
@@ -77,7 +77,7 @@ def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, servi
 def defer_move_steps(services):
     """Defer the steps of log moves; return the queue of steps for the test to run."""
     begun = deque()
-    logs = services.logs
+    logs = services.logs.registry
     logs.make_future_logs = lambda deletions: FutureLogs(
         logs,
         clock=services.clock,

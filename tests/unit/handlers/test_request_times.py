@@ -167,7 +167,7 @@ def outcome():
 
 def test_remote_time_starts_when_the_handler_returns_without_responding():
     waiting = Waiting()
-    peer = Peer(services_with(waiting))
+    peer = Peer(services_with(waiting, waiting))
     clock = peer.services.clock
     peer.connection.requests_in_flight = 1
     assert peer.send(fetch_request(), 11) is None
@@ -179,7 +179,7 @@ def test_remote_time_starts_when_the_handler_returns_without_responding():
 
 def test_send_time_lasts_until_the_socket_accepts_the_response():
     waiting = Waiting()
-    peer = Peer(services_with(waiting))
+    peer = Peer(services_with(waiting, waiting))
     clock, connection = peer.services.clock, peer.connection
     out = []
     connection.respond = lambda parts, when_sent: out.append(when_sent)
@@ -193,7 +193,8 @@ def test_send_time_lasts_until_the_socket_accepts_the_response():
 
 
 def test_requests_of_unsupported_versions_are_counted_together_as_version_minus_1():
-    peer = Peer(services_with(Waiting()))
+    waiting = Waiting()
+    peer = Peer(services_with(waiting, waiting))
     for version in (90, 91, 92):
         header = frames.encode_request_header(18, version, 7, "test")
         peer.dispatcher.request_received(peer.connection, memoryview(bytearray(header)))

@@ -38,6 +38,7 @@ class ModelSocket:
     def __init__(self, rng: random.Random, *, zero_copy: bool) -> None:
         self.zero_copy = zero_copy
         self.has_unread = self.wants_room = False
+        self.retry_bytes = 0
         self.peer_distinguished_name: str | None = None
         self.rng = rng
         self.room = rng.choice((0, 1, 500, 5_000, 100_000))
@@ -50,6 +51,12 @@ class ModelSocket:
 
     def fileno(self) -> int:
         return 7
+
+    def tcp_state(self) -> None:
+        return None
+
+    def reset_on_close(self) -> None:
+        """Do nothing: the model has no resets."""
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
         if not self.unread:

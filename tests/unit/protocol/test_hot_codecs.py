@@ -8,17 +8,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from barnabas.base.errors import DecodeError
-from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
 from barnabas.fetch.response import NATIVE_VERSIONS, response_topics
 from barnabas.handlers.api import api_00_produce
 from barnabas.native import accelerated
-from barnabas.protocol import fetch_codec, messages, produce_codec
+from barnabas.protocol import messages
 from barnabas.protocol.messages import Message
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.region import FileSlice, LeasedFile
+from tests.support.reference_encoders import encode_fetch_response, encode_produce_response
 
 int16 = st.integers(-(1 << 15), (1 << 15) - 1)
 int32 = st.integers(-(1 << 31), (1 << 31) - 1)
@@ -143,104 +143,12 @@ def test_the_fast_fetch_request_decoder_matches_the_generated_one(version: int) 
 
 
 @pytest.mark.quick(cases=1)
-@pytest.mark.parametrize("version", sorted(fetch_codec.PLAIN_RESPONSE_VERSIONS))
-def test_the_fast_one_partition_fetch_response_encoder_matches_the_generated_one(version: int) -> None:
-    @examples
-    @given(int32, text, uuid, int32, int16, int64, int64, int64, st.booleans(), int32, slices)
-    def check(
-        session_id: int,
-        topic: str,
-        topic_id: bytes,
-        index: int,
-        error_code: int,
-        high_watermark: int,
-        last_stable_offset: int,
-        log_start_offset: int,
-        read_committed: bool,
-        preferred: int,
-        fetched: FileSlice | None,
-    ) -> None:
-        by_hand = fetch_codec.plain_response(
-            version, b"prefix", session_id, topic, topic_id, index, error_code, high_watermark,
-            last_stable_offset, log_start_offset, read_committed, preferred, fetched,
-        )  # fmt: skip
-        partition = messages.FetchResponsePartitionData(
-            partition_index=index,
-            error_code=error_code,
-            high_watermark=high_watermark,
-            last_stable_offset=last_stable_offset,
-            log_start_offset=log_start_offset,
-            aborted_transactions=[] if read_committed else None,
-            preferred_read_replica=preferred,
-            records=b"" if fetched is None else fetched,
-        )
-        message = messages.FetchResponse(
-            session_id=session_id,
-            responses=[
-                messages.FetchResponseFetchableTopicResponse(
-                    topic=topic, topic_id=topic_id, partitions=[partition]
-                )
-            ],
-        )
-        generated = message.encode_parts(version, b"prefix")
-        assert [part for part in by_hand if len(part)] == generated
-
-    check()
-
-
-@pytest.mark.parametrize("version", sorted(fetch_codec.PLAIN_RESPONSE_VERSIONS))
-@pytest.mark.parametrize("session_id", [0, 1, 2**31 - 1])
-def test_the_fast_empty_fetch_response_encoder_matches_the_generated_one(
-    version: int, session_id: int
-) -> None:
-    by_hand = fetch_codec.empty_response(version, b"prefix", session_id)
-    assert by_hand == messages.FetchResponse(session_id=session_id).encode_parts(version, b"prefix")
-
-
-@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("version", [8, 9, 12, 13])
 def test_the_fast_produce_request_decoder_matches_the_generated_one(version: int) -> None:
     @examples
     @given(produce_requests, st.data())
     def check(message: Message, data: st.DataObject) -> None:
         _check_decoders(message, version, data)
-
-    check()
-
-
-@pytest.mark.quick(cases=1)
-@pytest.mark.parametrize("version", sorted(produce_codec.PLAIN_RESPONSE_VERSIONS))
-def test_the_fast_one_partition_produce_response_encoder_matches_the_generated_one(version: int) -> None:
-    @examples
-    @given(text, uuid, int32, int16, int64, int64, int64)
-    def check(
-        topic: str,
-        topic_id: bytes,
-        index: int,
-        error_code: int,
-        base_offset: int,
-        log_append_time_ms: int,
-        log_start_offset: int,
-    ) -> None:
-        by_hand = produce_codec.plain_response(
-            version, b"prefix", topic, topic_id, index, error_code, base_offset, log_append_time_ms,
-            log_start_offset,
-        )  # fmt: skip
-        partition = messages.ProduceResponsePartitionProduceResponse(
-            index=index,
-            error_code=error_code,
-            base_offset=base_offset,
-            log_append_time_ms=log_append_time_ms,
-            log_start_offset=log_start_offset,
-        )
-        message = messages.ProduceResponse(
-            responses=[
-                messages.ProduceResponseTopicProduceResponse(
-                    name=topic, topic_id=topic_id, partition_responses=[partition]
-                )
-            ]
-        )
-        assert [by_hand] == message.encode_parts(version, b"prefix")
 
     check()
 

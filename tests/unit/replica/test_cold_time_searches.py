@@ -195,7 +195,7 @@ def test_f44_a_disconnect_releases_the_files_of_a_deferred_search(times: list[in
 def test_f44_a_deferred_search_does_not_find_a_record_that_was_truncated_meanwhile(times: list[int]) -> None:
     broker = ColdBroker(partitions=2)
     answers = search(broker, times[-1], times[-1])
-    broker.partition(0).log.truncate_to(BATCHES - 10)
+    broker.partition(0).log.truncation.truncate_to(BATCHES - 10)
     broker.run_workers()
     found = [(result.error_code, result.offset) for result in answers[0]]
     assert found == [(ErrorCode.NONE, -1), (ErrorCode.NONE, BATCHES - 1)]

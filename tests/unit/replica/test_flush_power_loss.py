@@ -7,6 +7,7 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.replica.produce import AppendOutcome
 from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.loading.evidence import without_checkpoints
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -20,8 +21,9 @@ def reopened(broker: FlushedBroker, number: int = 0) -> Log:
     """Open the partition's log as startup after a crash does."""
     opening = OpeningLog(
         directory=LogDirectory(broker.logs.disk, "/data"), path=f"/data/{TOPIC}-{number}", topic=TOPIC,
-        partition=number, config=LogConfig(), clock=broker.clock, cache=SegmentCache(),
+        partition=number, config=LogConfig(), clock=broker.timeline, cache=SegmentCache(),
         deletions=PendingDeletions(broker.logs.disk), random_below=lambda bound: 0, topic_id=TOPIC_ID,
+        evidence=without_checkpoints(LogConfig()),
     )  # fmt: skip
     return open_log(opening).log
 

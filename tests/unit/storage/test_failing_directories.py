@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk, MemoryFile
 from barnabas.storage.log import Log
@@ -80,7 +81,7 @@ class TwoDirectories:
 
     def make(self) -> LogManager:
         return LogManager(
-            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=["/a", "/b"],
+            disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=["/a", "/b"],
             config_for=lambda _: self.config, on_directory_failure=self.failed.append,
         )  # fmt: skip
 

@@ -97,7 +97,8 @@ def test_a_preallocated_segment_is_trimmed_when_it_rolls() -> None:
     active = harness.content(f"{4:020d}.log")
     assert (len(active), any(active[SIZE:])) == (5 * SIZE - 1, False)
     assert (log.size, [segment.size for segment in log.segments]) == (5 * SIZE, [4 * SIZE, SIZE])
-    log.truncation.truncate_fully(9)
+    log.truncation.restart_step(9)
+    log.sync_cut()
     assert harness.content(f"{9:020d}.log") == bytes(5 * SIZE - 1)
 
 
@@ -292,11 +293,12 @@ def test_truncation_drops_a_straddling_batch_and_lowers_the_recovery_point() -> 
     assert log.log_end_offset == 16
 
 
-def test_truncate_fully_restarts_the_log_at_the_given_offset() -> None:
+def test_a_restart_empties_the_log_and_continues_at_the_given_offset() -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch(4)], leader_epoch=0)
-    log.truncation.truncate_fully(100)
+    log.truncation.restart_step(100)
+    log.sync_cut()
     assert (log.log_start_offset, log.log_end_offset, bases(log)) == (100, 100, [100])
     assert log.append([batch()], leader_epoch=3).first_offset == 100
     assert log.leader_epochs.entries == [(3, 100)]

@@ -222,7 +222,7 @@ def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -
     machine.log(manager, batches=2)
     assert manager.shutdown(deadline_ms=machine.clock.monotonic_ms()) is False
     assert not machine.disk.exists("/a/.kafka_cleanshutdown")
-    restarted = machine.start().get("t", 0)
+    restarted = machine.start().registry.get("t", 0)
     assert restarted is not None
     assert restarted.log_end_offset == 2
 
@@ -509,7 +509,7 @@ def test_a_checkpointed_start_offset_empties_only_a_log_with_the_topics_id(
     write_file_durably(machine.disk, "/a/log-start-offset-checkpoint", b"0\n1\nt 0 9\n")
     if not has_id:
         machine.disk.unlink("/a/t-0/partition.metadata")
-    log = machine.start(topic_id_for=lambda _: topic_id).get("t", 0)
+    log = machine.start(topic_id_for=lambda _: topic_id).registry.get("t", 0)
     assert (log.log_start_offset, log.log_end_offset) == offsets
     assert ("t 0 9" in machine.text("/a/log-start-offset-checkpoint")) == (offsets == (9, 9))
 
@@ -528,7 +528,7 @@ def test_an_empty_logs_unsynced_files_are_synced_with_its_first_record() -> None
         manager = machine.start()
         machine.log(manager, batches=1)
         machine.disk.crash(Random(seed))
-        log = machine.start().get("t", 0)
+        log = machine.start().registry.get("t", 0)
         assert log is not None, f"seed {seed}"
         assert (log.log_end_offset, log.topic_id) == (1, TOPIC_ID), f"seed {seed}"
 

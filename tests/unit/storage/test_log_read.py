@@ -204,7 +204,8 @@ def test_f22_a_slice_stays_readable_after_its_segment_is_deleted_closed_or_evict
     if what == "retention":
         log.advance_log_start(60)
     elif what == "truncation":
-        log.truncation.truncate_fully(500)
+        log.truncation.restart_step(500)
+        log.sync_cut()
     elif what == "close":
         log.close()
     elif what == "deletion":

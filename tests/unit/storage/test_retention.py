@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage import retention
@@ -35,7 +36,7 @@ class RetentionHarness:
 
     def start(self, **config: Any) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=("/a",),
+            disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=("/a",),
             config_for=lambda _: self.config, config=LogManagerConfig(**config),
             run_housekeeping=lambda work, done: self.given.append((work, done)),
         )  # fmt: skip

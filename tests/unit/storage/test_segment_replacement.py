@@ -215,7 +215,7 @@ def test_retention_continues_past_an_empty_new_segment(harness: LogHarness) -> N
 
 CUTS: list[Callable[[Log], object]] = [
     lambda log: log.truncation.truncate_to(10),
-    lambda log: log.truncation.truncate_fully(50),
+    lambda log: log.truncation.restart_step(50),
     lambda log: log.move_directory("/data/t-0.x-delete"),
 ]
 

@@ -38,7 +38,6 @@ def check(file: MemoryFile, start: int, end: int, **more: object) -> CheckedSlic
     given: dict[str, object] = {
         "position": start, "length": end - start, "walk_from": 0, "segment_size": file.size(),
         "base_offset": 0, "fetch_offset": 0 if not start else 10**9, "offset_limit": sum(COUNTS),
-        "may_skip": False,
     }  # fmt: skip
     return check_slice(file, SliceToCheck(**(given | more)))  # type: ignore[arg-type]
 

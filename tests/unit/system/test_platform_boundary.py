@@ -18,7 +18,7 @@ def test_no_other_package_depends_on_the_platform():
     found = [
         f"{file.relative_to(PACKAGE)}: {match[0]}"
         for file in PACKAGE.rglob("*.py")
-        if file.relative_to(PACKAGE).parts[0] not in ("system", "compat")
+        if file.relative_to(PACKAGE).parts[0] != "system"
         for match in PLATFORM_SPECIFIC.finditer(file.read_text())
     ]
     assert found == []

@@ -9,6 +9,7 @@ from itertools import count
 import pytest
 
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.partition import Partition
 from barnabas.sim.clock import ManualClock
@@ -105,7 +106,8 @@ class Node:
             entries_max=10, running_max=3, queued_max=100, on_loaded=lambda _: None,
         )  # fmt: skip
         self.context = TieredContext(
-            **shared, entropy=SeededEntropy(world.random), tasks=self.steps, copies=self.steps,
+            clock=Timeline(world.clock), call_later=world.call_later,
+            entropy=SeededEntropy(world.random), tasks=self.steps, copies=self.steps,
             copy_quota=Bucket(), chunks=cache(on_evicted=chunks.CachedChunk.close),
             lookups=cache(), checkpoint_log_starts=lambda _, then: then(),
             store_chunk=lambda content, _: chunks.CachedChunk(content, world.cache_dir, PageCache()),

@@ -65,7 +65,7 @@ def test_topic_changes_made_while_a_snapshot_is_encoded_are_correct_after_a_rest
     controller = node.start()
     controller.create_topics([TopicCreation(name="old")])
     StepRunner(run_blocking=worker).run(controller.log.write_large_snapshot(controller.image))
-    controller.delete_topics(names=["old"])
+    StepRunner().run(controller.delete_topics_in_steps(["old"], []))
     controller.create_topics([TopicCreation(name="new", num_partitions=300)])
     worker.finish()
     controller.abandon()

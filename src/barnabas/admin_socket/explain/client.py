@@ -9,14 +9,14 @@ from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
 from barnabas.timing.token_bucket import Bucket
 
 
-def authorization(authorizer: Authorizer, question: FetchQuery) -> tuple[Permitted | None, ExplainStep]:
+def authorization(authorizer: Authorizer, query: FetchQuery) -> tuple[Permitted | None, ExplainStep]:
     """Return (the topics that the client may read or None for all, the ExplainStep about ACLs)."""
-    if not question.user:
+    if not query.user:
         return None, ExplainStep(name="acl", rule="F9", text="not checked; give --user", facts={})
-    access = authorizer.access(question.principal, question.client_host)
+    access = authorizer.access(query.principal, query.client_host)
     permitted: Permitted | None = access.readable
-    allowed, needed = access.readable[question.topic], f"Read on topic {question.topic}"
-    if question.replica_id >= 0:
+    allowed, needed = access.readable[query.topic], f"Read on topic {query.topic}"
+    if query.replica_id >= 0:
         allowed = access.allows(Operation.CLUSTER_ACTION, Resource.CLUSTER, CLUSTER_NAME)
         permitted, needed = None if allowed else NOTHING, "ClusterAction"
     text = f"{access.principal} from {access.host} is {'allowed' if allowed else 'denied'} {needed}"

@@ -1,6 +1,6 @@
 """Explains step by step how one partition of a fetch would be served, for `barnabas explain fetch`.
 
-`FetchReader.read_partitions`, the code that serves clients, notes its own steps in a `ReadTrace`. This file
+`FetchReader.read`, the code that serves clients, notes its own steps in a `ReadTrace`. This file
 and `log.py` only put them into words, so a change to the read needs none here.
 
 An explanation does not affect follower state, parked fetches or counters, and releases its slices
@@ -111,7 +111,7 @@ def explain_fetch(
         attempt: lets the read raise ColdReadError. Without it, the read waits for the disk.
     """
     trace = ReadTrace(requests[focus])
-    results, records_bytes, notable = reader.read_partitions(
+    results, records_bytes, notable = reader.read(
         params, requests, attempt=attempt, is_first=False, counted=False, trace=trace
     )
     try:

@@ -88,17 +88,15 @@ class ExplainedBroker:
     cut_off_notice: str | None = None
 
 
-def explain(
-    broker: ExplainedBroker, question: FetchQuery, attempt: ReadAttempt | None = None
-) -> dict[str, Any]:
+def explain(broker: ExplainedBroker, query: FetchQuery, attempt: ReadAttempt | None = None) -> dict[str, Any]:
     """Return how a Fetch would be served, as a JSON-serializable dict of `request`, `steps` and `answer`.
 
     Raises:
         ValueError: the parameters do not fit into a Fetch request.
         ColdReadError: `attempt` may not wait for the disk.
     """
-    question.check()
-    builder = _ExplanationBuilder(broker, question)
+    query.check()
+    builder = _ExplanationBuilder(broker, query)
     if broker.cut_off_notice:
         builder.steps.append(ExplainStep(name="cut_off", rule="F12", text=broker.cut_off_notice))
     builder.run(attempt)
@@ -381,7 +379,9 @@ class _ExplanationBuilder:
 
     def _explain_incremental(self, explained: FetchExplanation, partition: CachedPartition) -> None:
         """Add the step that says whether an incremental response includes the partition (F37)."""
-        alone = FetchSession(1, {}, self.with_ids, False, 0, "", "")
+        alone = FetchSession(
+            1, {}, uses_topic_ids=self.with_ids, privileged=False, now_ms=0, client_id="", client_host=""
+        )
         reported, _ = alone.select_changed([partition], [explained.result], [])
         self.outcome["in_response"] = bool(reported)
         if reported:
@@ -411,6 +411,6 @@ def _copy_session(session: FetchSession) -> FetchSession:
         copy.mark_sent(cached.sent_high_watermark, cached.sent_log_start_offset)
         partitions[key] = copy
     return FetchSession(
-        session.id, partitions, session.uses_topic_ids, session.privileged, session.created_ms,
-        session.client_id, session.client_host,
+        session.id, partitions, uses_topic_ids=session.uses_topic_ids, privileged=session.privileged,
+        now_ms=session.created_ms, client_id=session.client_id, client_host=session.client_host,
     )  # fmt: skip

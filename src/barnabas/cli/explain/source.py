@@ -24,7 +24,7 @@ _OPEN_ATTEMPTS_MAX = 5
 """Attempts to open a directory in which a running broker is deleting files."""
 
 
-def explain_running(bootstrap: list[tuple[str, int]] | None, question: dict[str, Any]) -> dict[str, Any]:
+def explain_running(bootstrap: list[tuple[str, int]] | None, fields: dict[str, Any]) -> dict[str, Any]:
     """Ask a broker on this machine how it would serve a Fetch.
 
     Args:
@@ -33,7 +33,7 @@ def explain_running(bootstrap: list[tuple[str, int]] | None, question: dict[str,
         CommandFailed: no broker can be reached.
         click.UsageError: the parameters are not a valid Fetch.
     """
-    query = {**question, "session": list(question["session"])}
+    query = {**fields, "session": list(fields["session"])}
     directory, found = _query_running(
         bootstrap, "explain", {"fetch": query}, otherwise="; --data-dir DIR explains from the files"
     )
@@ -99,7 +99,7 @@ def _log_dirs(cluster: Cluster) -> list[str]:
     return [result.log_dir for result in response.results]
 
 
-def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[str, Any]:
+def explain_directory(options: ServeOptions, fields: dict[str, Any]) -> dict[str, Any]:
     """Explain a fetch from the files, using the startup code, without changing anything.
 
     Raises:
@@ -116,7 +116,7 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
     from barnabas.storage.loading.segment_check import UnsupportedLogError
     from barnabas.system.disk import OsDisk
 
-    fetch = FetchQuery(**question)
+    fetch = FetchQuery(**fields)
     for tries_left in reversed(range(_OPEN_ATTEMPTS_MAX)):
         warnings = _Warnings()
         try:

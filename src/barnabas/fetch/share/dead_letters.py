@@ -327,7 +327,7 @@ class DeadLetterQueues:
         attempt = reader.first_attempt()
         while True:
             try:
-                (result,), _, _ = reader.read_partitions(
+                (result,), _, _ = reader.read(
                     params, (request,), attempt=attempt, is_first=True, counted=False
                 )
             except ColdReadError as cold:

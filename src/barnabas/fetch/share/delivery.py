@@ -170,7 +170,7 @@ class Delivery:
         if len(ready) > _READS_MAX:
             return True
         requests = list(ready.values())
-        results, _, notable = self._fetches.reader.read_partitions(
+        results, _, notable = self._fetches.reader.read(
             self._params, requests, attempt=self._attempt, is_first=True, counted=False
         )
         release_records(results)
@@ -186,7 +186,7 @@ class Delivery:
         params, config = self._params, self._config
         if self._fetches.verifier is not None or config.isolation_level == "read_committed":
             request.max_bytes = min(request.max_bytes, _CHECKED_BYTES_MAX)
-        (result,), _, _ = self._fetches.reader.read_partitions(
+        (result,), _, _ = self._fetches.reader.read(
             params, (request,), attempt=self._attempt, is_first=True, records_bytes=used_bytes
         )
         if result.error_code:

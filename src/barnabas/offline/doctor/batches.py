@@ -4,9 +4,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 
-from barnabas.offline.doctor.findings import Finding, Fix, Loss, Patch, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, Loss, Severity
 from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import BatchHeader
+from barnabas.storage.batch_repair import Patch
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.loading.segment_check import is_flipped_at
 from barnabas.storage.old_formats import OLD_FORMAT, OLD_FORMAT_REMEDY

@@ -120,7 +120,9 @@ def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool)
     return locks
 
 
-def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tell: OnProgress) -> Examination:
+def examine(
+    roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, on_progress: OnProgress
+) -> Examination:
     """Lock log directories as `lock_roots` does, and check them in `jobs` processes. The caller unlocks.
 
     Raises:
@@ -131,7 +133,7 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
         roots=[RootReport(path=path, lock=lock) for path, lock in zip(roots, locks, strict=True)]
     )
     try:
-        examine_locked(found, jobs=jobs, live=live, tell=tell)
+        examine_locked(found, jobs=jobs, live=live, on_progress=on_progress)
     except (OSError, UnsupportedLogError) as error:
         found.release()
         raise CannotExamineError(str(error)) from error
@@ -143,7 +145,7 @@ def examine_locked(
     *,
     jobs: int,
     live: bool = False,
-    tell: OnProgress = lambda *_: None,
+    on_progress: OnProgress = lambda *_: None,
     changed: Collection[str] | None = None,
 ) -> None:
     """Replace the results in `found` with those of a new check. Raises OSError, UnsupportedLogError.
@@ -162,7 +164,7 @@ def examine_locked(
         compare_marker(root, found.cluster, disk)
         targets += partitions_to_examine(disk, root, found.cluster, live=live)
     found.findings = list(find_duplicate_partitions([(q.key, q.path) for q in targets if not _is_future(q)]))
-    _examine_all([one for one in targets if _context(one) not in known], found, jobs, tell)
+    _examine_all([one for one in targets if _context(one) not in known], found, jobs, on_progress)
     note_tiers(found, found.partitions)
     known |= {_context(target): report for target, report in found.partitions}
     found.partitions = [(target, known[_context(target)]) for target in targets]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
-from barnabas.storage.batch_repair import Patch as Patch  # noqa: PLC0414 - re-exported
+from barnabas.storage.batch_repair import Patch
 from barnabas.storage.loading.verdict import Evidence, Verdict
 from barnabas.storage.repair.survey import LOG_START, NO_END
 

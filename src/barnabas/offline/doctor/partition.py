@@ -50,7 +50,6 @@ from barnabas.storage.loading.missing_start import sort_early_segments, still_mi
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import (
     Evidence,
-    Flaw,
     LogFiles,
     SegmentEnd,
     State,
@@ -82,7 +81,7 @@ from barnabas.storage.segment import (
 from barnabas.storage.segment_files import DELETED_SUFFIX
 from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX, is_left_by_restore, is_offset
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.storage.verifier import epoch_at
+from barnabas.storage.verifier import Flaw, epoch_at
 from barnabas.system.disk import Disk
 
 EVERYTHING = 2**63 - 1
@@ -111,7 +110,7 @@ class PartitionToExamine:
         recovery_point: the offset up to which the log was synced; None if it is not checkpointed.
         log_start_offset: from the checkpoint; 0 if it has no entry.
         topic_id: from the metadata; None if unknown.
-        evidence: from the log directory; by default it is made of the fields above.
+        evidence: from the log directory.
         last_run: see `log_notes.read_synced`.
         unsynced_from: without a clean shutdown, the offset from which startup rebuilds the derived files.
         keeps_start: it is a replica in a cluster; see `OpeningLog.keeps_start`.
@@ -122,13 +121,13 @@ class PartitionToExamine:
     path: str
     topic: str
     partition: int
+    evidence: Evidence
     clean: bool = False
     live: bool = False
     compacted: bool = False
     recovery_point: int | None = None
     log_start_offset: int = 0
     topic_id: bytes | None = None
-    evidence: Evidence | None = None
     last_run: int | None = None
     unsynced_from: int | None = None
     keeps_start: bool = False
@@ -151,18 +150,18 @@ class _Files:
     names: set[str] = field(default_factory=set)
 
 
-def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionReport:
+def examine_partition(disk: Disk, target: PartitionToExamine) -> PartitionReport:
     """Check all files of a partition. Raises OSError if one cannot be read."""
-    report = PartitionReport(path=question.path, name=question.name)
-    files = _classify_files(disk, question, report)
-    _Examination(disk, question, report, files).run()
-    _check_topic_id(disk, question, report, files)
-    _check_quarantine(disk, question, report, files)
-    if question.topic == METADATA_TOPIC:
+    report = PartitionReport(path=target.path, name=target.name)
+    files = _classify_files(disk, target, report)
+    _Examination(disk, target, report, files).run()
+    _check_topic_id(disk, target, report, files)
+    _check_quarantine(disk, target, report, files)
+    if target.topic == METADATA_TOPIC:
         # The first flush of an epoch makes its quorum-state durable.
-        synced_to = EVERYTHING if question.unsynced_from is None else metadata_known_end(disk, question.path)
+        synced_to = EVERYTHING if target.unsynced_from is None else metadata_known_end(disk, target.path)
         last_epoch = max((epoch for epoch, start in report.epochs if start < synced_to), default=-1)
-        report.add_all(check_metadata_files(disk, question.path, last_epoch))
+        report.add_all(check_metadata_files(disk, target.path, last_epoch))
     return report
 
 
@@ -290,11 +289,7 @@ class _Examination:
         self._decode = decoder_for(target.topic)
         self._first_corruption: Finding | None = None
         names = sorted(files.names)
-        evidence = target.evidence or Evidence(
-            clean=target.clean, known_end=target.recovery_point, log_start=target.log_start_offset,
-            compacted=target.compacted,
-        )  # fmt: skip
-        self._evidence = with_own_evidence(evidence, disk, target.path, names, target.last_run)
+        self._evidence = with_own_evidence(target.evidence, disk, target.path, names, target.last_run)
         is_recovered = not target.live and not self._evidence.clean
         self._rebuilt_from = target.unsynced_from if is_recovered else None
         self._unsynced_snapshots: set[int] = set()

@@ -9,13 +9,14 @@ from dataclasses import dataclass, field, replace
 
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
-from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Patch, Severity
+from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.losses import Objection, give_up, losses_of
 from barnabas.offline.doctor.overlaps import is_overlap
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.offline.doctor.rewriting import SegmentRewrite
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.storage import log_notes
+from barnabas.storage.batch_repair import Patch
 from barnabas.storage.loading.verdict import State
 from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.producer_state import snapshots

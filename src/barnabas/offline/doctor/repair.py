@@ -27,8 +27,14 @@ from barnabas.offline.doctor.backup_mark import BACKUP_FILE, unlist
 from barnabas.offline.doctor.batches import records_in
 from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport, partitions_to_examine
 from barnabas.offline.doctor.examination import Examination, missing_logs
-from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, PartitionReport, Severity
-from barnabas.offline.doctor.findings import CannotRepairError as CannotRepairError  # noqa: PLC0414 - re-exported
+from barnabas.offline.doctor.findings import (
+    MISSING_START,
+    CannotRepairError,
+    Finding,
+    Fix,
+    PartitionReport,
+    Severity,
+)
 from barnabas.offline.doctor.losses import Partition, losses_of, may_skip
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, QUARANTINE, PartitionToExamine
 from barnabas.offline.doctor.planning import Batches, Plan, is_older_copy, plan_repair

@@ -16,12 +16,11 @@ from barnabas.base.uuids import uuid_text
 from barnabas.offline.doctor.backup_mark import compare_files, listed_files
 from barnabas.offline.doctor.directory import RootReport, examine_root
 from barnabas.offline.doctor.examination import Examination, missing_logs
-from barnabas.offline.doctor.findings import MISSING_START, Severity
+from barnabas.offline.doctor.findings import MISSING_START, CannotRepairError, Severity
 from barnabas.offline.doctor.losses import Partition, give_up, may_skip
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.offline.doctor.remote import examine_again, examine_stand_in, history_of, objects_of
 from barnabas.offline.doctor.repair import (
-    CannotRepairError,
     Repaired,
     changing,
     create_backup,

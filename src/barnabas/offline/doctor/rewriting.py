@@ -9,9 +9,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 
-from barnabas.offline.doctor.findings import Finding, Patch
+from barnabas.offline.doctor.findings import Finding
 from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import parse_header
+from barnabas.storage.batch_repair import Patch
 from barnabas.storage.quarantine import quarantine
 from barnabas.system.disk import Disk, DiskFile
 

@@ -70,7 +70,7 @@ def _without_features(given: Any) -> Any:
     return file
 
 
-def side_problems(reading: Side, writing: Side) -> Iterator[str]:
+def problems(reading: Side, writing: Side) -> Iterator[str]:
     """Yield why the reader cannot read the writer's messages, or the imported ones that they use."""
     return (problem.message('"') for problem in _problems(reading, writing))
 

@@ -50,7 +50,7 @@ class ProtobufSchema(Parsed):
 
     def _problems(self, writer: Parsed) -> Iterable[str]:
         assert isinstance(writer, ProtobufSchema)
-        return protobuf_compatibility.side_problems(self._side, writer._side)
+        return protobuf_compatibility.problems(self._side, writer._side)
 
     def formatted(self) -> str:
         return base64.b64encode(self.file.SerializeToString()).decode()

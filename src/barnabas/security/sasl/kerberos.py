@@ -16,7 +16,6 @@ from barnabas.security.keytab import PrincipalKeys
 from barnabas.security.principal_rules import KerberosRules
 from barnabas.security.sasl import gss, tickets
 from barnabas.security.sasl.exchange import Cancel, ClientExchange, ServerExchange
-from barnabas.security.sasl.gss import default_realm as default_realm  # noqa: PLC0414
 from barnabas.system.memory_file import path_of, unnamed_file
 from barnabas.system.worker import RunBlocking
 

@@ -309,7 +309,7 @@ class DirectoryLoading:
         return again.finish(partial(scan_segment, progress=self._keep_alive))
 
     def _keep_alive(self, _position: int) -> None:
-        self._progress.tell(self._progress)
+        self._progress.on_progress(self._progress)
 
     def find_missing(
         self, seen: Collection[TopicPartition], all_loadings: Sequence["DirectoryLoading"]

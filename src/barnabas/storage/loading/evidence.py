@@ -80,6 +80,14 @@ class DirectoryEvidence(NamedTuple):
         )
 
 
+def without_checkpoints(config: LogConfig, log_start: int = 0) -> Evidence:
+    """Return what is known about a log for which no checkpoint applies, such as a new one."""
+    return Evidence(
+        log_start=log_start, compacted=config.compact, tiered=config.remote_storage_enable,
+        gapless_from=None if config.compact else 0,
+    )  # fmt: skip
+
+
 def with_own_evidence(
     evidence: Evidence, disk: Disk, path: str, names: Sequence[str], last_run: int | None
 ) -> Evidence:

@@ -116,8 +116,7 @@ class OpeningLog:
     Args:
         path: the partition's directory.
         random_below: draws the segment jitter.
-        evidence: what is known about the log. By default it is made of `clean`, `recovery_point`,
-            `synced_to` (the known end), `log_start_offset` and `gapless_from`.
+        evidence: what is known about the log.
         last_run, run: of a log that is never truncated; see `log_notes.write_synced`.
         topic_id: for a new log; an existing one has it in partition.metadata.
         names: the directory's listing, if already known.
@@ -146,16 +145,11 @@ class OpeningLog:
         cache: SegmentCache,
         deletions: PendingDeletions,
         random_below: Callable[[int], int],
-        clean: bool = False,
-        recovery_point: int = 0,
-        log_start_offset: int = 0,
+        evidence: Evidence,
         topic_id: bytes | None = None,
         names: list[str] | None = None,
         producer_expiration_ms: int = PRODUCER_ID_EXPIRATION_MS,
-        gapless_from: int | None = None,
         expected_topic_id: bytes | None = None,
-        synced_to: int = 0,
-        evidence: Evidence | None = None,
         last_run: int | None = None,
         run: int | None = None,
     ) -> None:
@@ -171,11 +165,7 @@ class OpeningLog:
         )  # fmt: skip
         self._disk = directory.disk
         self._deletions = deletions
-        self.evidence = evidence or Evidence(
-            clean=clean, scan_from=max(recovery_point, 0), known_end=synced_to or None,
-            log_start=log_start_offset, compacted=config.compact, tiered=config.remote_storage_enable,
-            gapless_from=0 if gapless_from is None and not config.compact else gapless_from,
-        )  # fmt: skip
+        self.evidence = evidence
         self._last_run, self._run = last_run, run
         self._topic_id = topic_id
         self._expected_topic_id = expected_topic_id

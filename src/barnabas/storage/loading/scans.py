@@ -29,16 +29,24 @@ class RecoveryProgress:
     Attributes:
         logs_left, segments_left: by directory.
         bytes_to_check: in the directories listed so far.
-        tell: the progress callback. The main thread calls it after each read, and periodically while waiting.
+        on_progress: the progress callback. The main thread calls it after each read, and periodically while waiting.
     """
 
-    __slots__ = ("_bytes_taken", "_done", "_scanned", "bytes_to_check", "logs_left", "segments_left", "tell")
+    __slots__ = (
+        "_bytes_taken",
+        "_done",
+        "_scanned",
+        "bytes_to_check",
+        "logs_left",
+        "on_progress",
+        "segments_left",
+    )
 
-    def __init__(self, tell: "Callable[[RecoveryProgress], None] | None" = None) -> None:
+    def __init__(self, on_progress: "Callable[[RecoveryProgress], None] | None" = None) -> None:
         self.logs_left: dict[str, int] = {}
         self.segments_left: dict[str, int] = {}
         self.bytes_to_check = 0
-        self.tell = tell or _ignore_progress
+        self.on_progress = on_progress or _ignore_progress
         self._bytes_taken = 0
         self._scanned: dict[str, int] = {}  # bytes scanned of segments not yet applied, by path
         self._done: set[str] = set()  # a thread may still scan such a segment, if it follows a corrupt one
@@ -110,11 +118,11 @@ class LogScans:
         progress = self._progress
         number = self._numbers.get(request.path)
         if number is not None and self._work is not None:
-            return self._work.take(number, lambda: progress.tell(progress))
+            return self._work.take(number, lambda: progress.on_progress(progress))
 
         def report_progress(count: int) -> None:
             progress.scanned(request.path, count)
-            progress.tell(progress)
+            progress.on_progress(progress)
 
         return scan_segment(request, report_progress)
 

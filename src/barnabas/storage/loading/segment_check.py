@@ -27,13 +27,13 @@ from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.leader_epochs import LeaderEpochs
-from barnabas.storage.loading.verdict import Flaw, SegmentEnd
+from barnabas.storage.loading.verdict import SegmentEnd
 from barnabas.storage.old_formats import OLD_FORMAT_REMEDY, old_message_at
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import EndTransactionMarker, ProducerStates, parse_marker
 from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, TIME_INDEX_SUFFIX, LogSegment
-from barnabas.storage.verifier import Read, Verifier, is_flip, is_sound
+from barnabas.storage.verifier import Flaw, Read, Verifier, is_flip, is_sound
 from barnabas.system.disk import Buffer, Disk, DiskFile
 
 _PIECE_BYTES = 1024 * 1024
@@ -266,7 +266,7 @@ class _ProducerBatches:
         self.packed += _KEPT_BATCH.pack(position, HEADER.pack(*header), marker, coordinator_epoch)
 
 
-def segment_end(request: ScanRequest, scan: SegmentScan, *, compacted: bool = False) -> SegmentEnd:  # noqa: ARG001
+def segment_end(request: ScanRequest, scan: SegmentScan) -> SegmentEnd:
     """Describe a scanned segment for `verdict.judge`, with a closer look at any flaw. Raises OSError."""
     end = SegmentEnd(request.path, scan.valid_bytes, scan.next_offset, request.before, scan.contiguous)
     end = with_indexed_to(request.disk, end, request.base_offset)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
-from barnabas.storage.verifier import Flaw as Flaw  # noqa: PLC0414 - re-exported
+from barnabas.storage.verifier import Flaw
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

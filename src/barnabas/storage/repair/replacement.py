@@ -44,7 +44,6 @@ class Replacement:
 
     Args:
         log_start: no source has the offsets below it, so a replacement begins with the batch that holds it.
-        may_be_gone: has no effect.
 
     Attributes:
         holders: the sources that were used.
@@ -58,8 +57,6 @@ class Replacement:
         sources: Mapping[Hashable, Source],
         epochs: Sequence[EpochEntry],
         log_start: int = 0,
-        *,
-        may_be_gone: bool = False,  # noqa: ARG002
     ) -> None:
         self.holders: set[Hashable] = set()
         self.problems: dict[Hashable, str] = {}

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import asdict
 
 from barnabas.client import groups, share_groups, transactions
+from barnabas.client.admin import offsets_at
 from barnabas.client.cluster import Cluster, PartitionInfo, Retry
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
@@ -17,7 +18,7 @@ from barnabas.diagnosis.findings import Status
 from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.overview import rank
 from barnabas.web.console.history import Points
-from barnabas.web.console.offsets import offsets_at, seek
+from barnabas.web.console.offsets import seek
 from barnabas.web.console.visit import InputError, Row, Visit, integer, url
 
 SORTED_GROUPS_MAX = 500

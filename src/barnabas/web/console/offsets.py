@@ -6,8 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 from barnabas.base.time_text import doubt_about, is_plausible_ms, parse_time_ms
-from barnabas.client.admin import EARLIEST
-from barnabas.client.admin import offsets_at as offsets_at  # noqa: PLC0414
+from barnabas.client.admin import EARLIEST, offsets_at
 from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.groups import TopicPartition

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from barnabas.base.time_text import doubt_about
+from barnabas.client.admin import offsets_at
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ClientError, ConnectionLostError
@@ -27,7 +28,7 @@ from barnabas.redrive.run import SENT_BEFORE, prepare_letter
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.download import Download
 from barnabas.web.console.formats import moment
-from barnabas.web.console.offsets import bound_kind, offset_of, offsets_at, seek, timestamp_ms
+from barnabas.web.console.offsets import bound_kind, offset_of, seek, timestamp_ms
 from barnabas.web.console.record_search import Scan, wanted_records
 from barnabas.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, Row, Visit, integer

@@ -6,12 +6,13 @@ from contextlib import suppress
 from barnabas.base.errors import ErrorCode
 from barnabas.base.time_text import config_text
 from barnabas.client import admin, configs
+from barnabas.client.admin import offsets_at
 from barnabas.client.errors import BrokerError
 from barnabas.client.producer import Producer
 from barnabas.client.selection import user_topic
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.web.console.groups import reading_groups
-from barnabas.web.console.offsets import Offsets, log_dirs, offsets_at
+from barnabas.web.console.offsets import Offsets, log_dirs
 from barnabas.web.console.schemas import RecordEncoder
 from barnabas.web.console.visit import InputError, Row, Visit, integer, url
 

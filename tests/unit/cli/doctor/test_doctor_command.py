@@ -17,7 +17,7 @@ from barnabas.cli.root import root
 from barnabas.metadata.formatting import MetaProperties, write_meta_properties
 from barnabas.offline.doctor import repair as repairing
 from barnabas.offline.doctor.cluster import Cluster
-from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
+from barnabas.offline.doctor.partition import examine_partition
 from barnabas.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
 from barnabas.storage.checkpoints import checkpoint_file
@@ -29,6 +29,7 @@ from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import OsDisk
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch
+from tests.unit.cli.doctor.targets import target_at
 
 KEY = TopicPartition("t", 0)
 CONFIG = LogConfig(segment_bytes=4000, index_interval_bytes=300, retention_ms=-1)
@@ -213,7 +214,7 @@ def test_lossless_repair_restores_a_last_base_offset_that_is_out_of_range(data: 
 
 def test_a_last_base_offset_out_of_range_is_no_compaction_gap(data: Path) -> None:
     raise_last_base_offset(data)
-    target = PartitionToExamine(path=f"{data}/t-0", topic="t", partition=0, clean=True, compacted=True)
+    target = target_at(f"{data}/t-0", clean=True, compacted=True)
     (finding,) = (one for one in examine_partition(OsDisk(), target).findings if one.patches)
     assert (finding.kind, finding.offset) == ("batch-base-offset", 118)  # the last snapshot shows the end
     for path in (data / "t-0").glob("*.snapshot"):
@@ -351,7 +352,7 @@ def test_startup_after_an_interrupted_repair_truncates_neither_the_log_nor_its_b
     monkeypatch.undo()
     assert doctor(data, "--repair", mode)[0] == 0
     with started(data) as manager:
-        assert manager.get(*KEY) is not None
+        assert manager.registry.get(*KEY) is not None
 
 
 @contextmanager
@@ -376,7 +377,7 @@ def assert_startup_changes_no_segment(data: Path) -> None:
             reasons = manager.registry.unopened.get((folder.name.removesuffix("-0"), 0), "")
             batches = [(name, *each) for name, body in bodies.items() for each in iter_batches(body)]
             if all(crc_matches(bodies[name], position, header) for name, position, header in batches):
-                log = manager.get(folder.name.removesuffix("-0"), 0)
+                log = manager.registry.get(folder.name.removesuffix("-0"), 0)
                 if log is None and "was synced up to" in reasons:
                     continue  # a lost segment or end keeps it offline
                 for name, position, header in batches:
@@ -517,7 +518,7 @@ def test_a_rebuild_keeps_an_idle_producer_that_only_a_snapshot_knows(data: Path)
     last.with_suffix(".timeindex").unlink()
     assert doctor(data, "--repair", "lossless")[0] == 0
     with started(data) as manager:
-        assert list(manager.get(*KEY).producers.producers) == [3]
+        assert list(manager.registry.get(*KEY).producers.producers) == [3]
 
 
 @pytest.mark.parametrize("checkpoint", [None, "junk"])
@@ -621,7 +622,7 @@ def test_only_a_truncation_lowers_the_recovery_point_of_a_log_that_lost_its_end(
             80 if mode == "truncate" else 2 * BATCHES,
         ), rows
     with started(data) as manager:
-        assert (manager.get(*KEY) is None) == (mode == "lossless")
+        assert (manager.registry.get(*KEY) is None) == (mode == "lossless")
 
 
 def test_what_a_repair_removes_is_in_the_quarantine_and_dump_log_reads_it(data: Path) -> None:

@@ -6,10 +6,11 @@ import pytest
 
 from barnabas.offline.doctor.epochs import check_epoch_file
 from barnabas.offline.doctor.findings import PartitionReport
-from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
+from barnabas.offline.doctor.partition import examine_partition
 from barnabas.sim.disk import MemoryDisk
 from barnabas.system.disk import write_file_durably
 from tests.support.storage_setup import batch
+from tests.unit.cli.doctor.targets import target_at
 
 PATH = "/t-0/leader-epoch-checkpoint"
 SEEN = [(0, 0), (3, 40), (5, 80)]
@@ -91,8 +92,6 @@ def test_an_epoch_missing_from_the_checkpoint_is_a_finding_unless_it_began_in_th
         one[:12] + epoch.to_bytes(4) + one[16:] for one, epoch in zip(batches, epochs, strict=True)
     )
     write_file_durably(disk, f"/t-0/{0:020d}.log", content)
-    target = PartitionToExamine(
-        path="/t-0", topic="t", partition=0, clean=recovery_point is None, recovery_point=recovery_point
-    )
+    target = target_at("/t-0", clean=recovery_point is None, recovery_point=recovery_point)
     found = examine_partition(disk, target).findings
     assert [one.offset for one in found if one.kind == "batch-leader-epoch"] == wrong

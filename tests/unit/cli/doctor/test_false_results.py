@@ -3,10 +3,11 @@
 import pytest
 
 from barnabas.offline.doctor.findings import Severity
-from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
+from barnabas.offline.doctor.partition import examine_partition
 from barnabas.storage.log_config import LogConfig
 from barnabas.system.disk import write_file_durably
 from tests.support.storage_setup import TOPIC_ID, LogHarness, batch
+from tests.unit.cli.doctor.targets import target_at
 
 
 def replica(epochs_by_offset, log_start=0):
@@ -21,7 +22,7 @@ def replica(epochs_by_offset, log_start=0):
 
 
 def findings(harness, **known):
-    target = PartitionToExamine(path=harness.path, topic="t", partition=0, **known)
+    target = target_at(harness.path, **known)
     return examine_partition(harness.disk, target).findings
 
 

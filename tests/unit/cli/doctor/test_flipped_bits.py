@@ -17,12 +17,13 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.verifier import FetchVerifier
 from barnabas.offline.doctor.findings import Fix, Severity
 from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches, parse_records
-from barnabas.replica.fetch import FetchIsolation, FetchParams, FetchPartition, FetchPartitionResult
+from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.loading.recovery import CorruptLogError
@@ -31,6 +32,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch, marker
+from tests.unit.cli.doctor.targets import target_at
 
 FIELDS = {
     "base offset": (0, 8),
@@ -103,9 +105,7 @@ def disk_with(files: Files) -> MemoryDisk:
 
 
 def question(end: int) -> PartitionToExamine:
-    return PartitionToExamine(
-        path="/data/t-0", topic="t", partition=0, clean=True, recovery_point=end, topic_id=TOPIC_ID
-    )
+    return target_at("/data/t-0", clean=True, recovery_point=end, topic_id=TOPIC_ID)
 
 
 def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
@@ -115,7 +115,6 @@ def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
         end: where to stop; a flipped base offset can make the log end offset arbitrary.
     """
     verifier = FetchVerifier()
-    params = FetchParams(0, 1, 2**20, FetchIsolation.LOG_END)
     partition: Any = SimpleNamespace(log=log)
     got: Records = {}
     offset = log.log_start_offset
@@ -129,10 +128,9 @@ def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
             )
 
         try:
-            params.checked = None
             result = read()
             if verified and result.records is not None:
-                result = verifier.verified(partition, request, params, result, read)
+                result = verifier.verified(partition, request, ReadAttempt(), result, read)
         except ApiError as error:
             result = FetchPartitionResult(error.code)
         if result.records is None:

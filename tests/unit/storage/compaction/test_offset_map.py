@@ -3,12 +3,23 @@
 from random import Random
 
 import pytest
+from xxhash import xxh3_128_digest
 
 from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches
 from barnabas.storage.compaction.offset_map import ENTRY_BYTES, NO_OFFSET, OffsetMap
 from barnabas.storage.compaction.record_work import find_slot, move_keys, move_keys_in_python
 from barnabas.storage.compaction.verdicts import Verdicts
 from tests.support.compaction_setup import key_batch
+
+
+def put(found, first_offset, keys):
+    """Map one batch with these keys, and return how many of its records were read."""
+    batch = key_batch(first_offset, *[(key and key.decode(), "v") for key in keys])
+    return found.put_batch(batch[HEADER_BYTES:], next(iter_batches(batch))[1])
+
+
+def mapped_offsets(found, keys):
+    return [find_slot(found._table, xxh3_128_digest(key, found._seed))[1] - 1 for key in keys]
 
 
 @pytest.mark.quick(cases=1)
@@ -22,28 +33,28 @@ def test_the_map_holds_the_last_offset_of_every_key(load_factor: float) -> None:
     while taken < len(keys):
         count = random.randrange(1, 50)
         portion = keys[taken : taken + count]
-        accepted = found.put_all(portion, range(taken, taken + len(portion)))
+        accepted = put(found, taken, portion)
         expected.update(zip(portion[:accepted], range(taken, taken + accepted), strict=True))
         taken += accepted
         if accepted < len(portion):
             break
     assert found.entries == len(expected) == min(int(4000 * load_factor), len(set(keys)))
     assert found.latest_offset == taken - 1
-    assert found.offsets_of(keys) == [expected.get(key, NO_OFFSET) for key in keys]
-    assert found.offsets_of([b"never put"] * 3) == [NO_OFFSET] * 3
+    assert mapped_offsets(found, keys) == [expected.get(key, NO_OFFSET) for key in keys]
+    assert mapped_offsets(found, [b"never put"] * 3) == [NO_OFFSET] * 3
 
 
 def test_a_full_map_rejects_even_a_known_key() -> None:
     found = OffsetMap(ENTRY_BYTES * 2, 1.0, Verdicts(0, 100), 100)
-    assert found.put_all([b"a", None, b"b", None, b"a", b"c"], range(6)) == 4
+    assert put(found, 0, [b"a", None, b"b", None, b"a", b"c"]) == 4
     assert (found.entries, found.entries_max, found.latest_offset) == (2, 2, 2)
-    assert found.put_all([b"a"], [9]) == 0
-    assert found.offsets_of([b"a", b"b", None]) == [0, 2, NO_OFFSET]
+    assert put(found, 9, [b"a"]) == 0
+    assert mapped_offsets(found, [b"a", b"b"]) == [0, 2]
 
 
 def test_the_latest_offset_ignores_keyless_records_and_never_moves_back() -> None:
     found = OffsetMap(ENTRY_BYTES * 2, 1.0, Verdicts(0, 100), 100)
-    assert found.put_all([None, None], [5, 6]) == 2
+    assert put(found, 5, [None, None]) == 2
     assert found.latest_offset == NO_OFFSET
     found.note_read_to(7)
     found.note_read_to(6)
@@ -63,7 +74,7 @@ def test_a_map_without_room_for_a_key_is_refused(memory_bytes: int, load_factor:
 
 def test_memory_is_bounded_by_the_setting_and_by_the_expected_key_count() -> None:
     full = OffsetMap(ENTRY_BYTES * 100_000, 0.9, Verdicts(0, 0), 1 << 40)
-    assert full.put_all([b"%d" % key for key in range(10_000)], range(10_000)) == 10_000
+    assert put(full, 0, [b"%d" % key for key in range(10_000)]) == 10_000
     assert ENTRY_BYTES * 99_000 < full.memory_bytes <= ENTRY_BYTES * 100_000 * 1.01
     assert OffsetMap(1 << 30, 0.9, Verdicts(0, 0), 1000).memory_bytes < ENTRY_BYTES * 1200
 
@@ -92,10 +103,9 @@ def test_a_search_goes_on_from_the_end_of_the_table_at_its_start() -> None:
 def test_memory_follows_the_keys_and_not_the_records(keys, bytes_max) -> None:
     found = OffsetMap(134_217_728, 0.9, Verdicts(0, 0), 6_000_000)
     for first in range(0, 20_000, 500):
-        batch = key_batch(first, *[(str(number % keys), "v") for number in range(first, first + 500)])
-        assert found.put_batch(batch[HEADER_BYTES:], next(iter_batches(batch))[1]) == 500
+        assert put(found, first, [b"%d" % (number % keys) for number in range(first, first + 500)]) == 500
     assert found.memory_bytes <= bytes_max
-    assert found.offsets_of([b"%d" % key for key in range(keys)]) == list(range(20_000 - keys, 20_000))
+    assert mapped_offsets(found, [b"%d" % key for key in range(keys)]) == list(range(20_000 - keys, 20_000))
 
 
 def test_the_extension_moves_keys_as_python_does() -> None:

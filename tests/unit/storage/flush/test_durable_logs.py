@@ -41,8 +41,10 @@ def test_many_logs_are_flushed_by_syncing_their_file_system_instead_of_each_file
     assert machine.counts["sync"] + machine.counts["sync_dir"] <= 6, "the root's own files, and no log's"
     machine.disk.crash(random.Random(1))
     again = machine.start()
-    assert {log.log_end_offset for log in again.logs.values()} == {3}
-    assert [again.logs["t", number].leader_epochs.latest_epoch for number in range(MANY)] == list(range(MANY))  # type: ignore[index]
+    assert {log.log_end_offset for log in again.registry.logs.values()} == {3}
+    assert [again.registry.logs["t", number].leader_epochs.latest_epoch for number in range(MANY)] == list(
+        range(MANY)
+    )  # type: ignore[index]
 
 
 def test_a_few_logs_are_synced_individually_instead_of_their_whole_file_system() -> None:
@@ -62,7 +64,7 @@ def test_without_syncfs_each_log_is_synced_individually() -> None:
     assert manager.shutdown()
     assert machine.counts["sync"] >= MANY
     machine.disk.crash(random.Random(1))
-    assert {log.log_end_offset for log in machine.start().logs.values()} == {3}
+    assert {log.log_end_offset for log in machine.start().registry.logs.values()} == {3}
 
 
 def test_flushing_unchanged_logs_needs_no_sync() -> None:
@@ -96,7 +98,7 @@ def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -
     machine.fill(manager, MANY)
     assert manager.shutdown(deadline_ms=machine.clock.monotonic_ms()) is False
     assert not machine.disk.exists("/a/.kafka_cleanshutdown")
-    assert {log.log_end_offset for log in machine.start().logs.values()} == {3}
+    assert {log.log_end_offset for log in machine.start().registry.logs.values()} == {3}
 
 
 def test_writing_recovery_points_of_many_logs_syncs_only_the_checkpoint_file() -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log import Log
@@ -39,7 +40,7 @@ class GroupCommitHarness:
 
     def start(self) -> None:
         self.manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=["/a"],
+            disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=["/a"],
             config_for=lambda _: self.config,
             run_blocking=lambda work, done: self.others.append((work, done)),
             run_syncs=lambda work, done: self.syncs.append((work, done)),

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.batch_scan import read_heads
@@ -167,7 +168,7 @@ class Manager:
 
     def start(self, threads: int, progress: Callable[[RecoveryProgress], None] | None = None) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=("/a", "/b"),
+            disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=("/a", "/b"),
             config_for=lambda _: self.config,
             config=LogManagerConfig(recovery_threads_per_data_dir=threads),
         )  # fmt: skip

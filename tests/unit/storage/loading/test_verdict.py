@@ -155,7 +155,7 @@ def test_aborted_transactions_are_known_again_after_their_indexes_are_deleted(lo
     log.close()
     for file_name in (one for one in harness.names() if one.endswith(lost)):
         harness.disk.unlink(f"{harness.path}/{file_name}")
-    log = harness.open(clean=True, recovery_point=10, synced_to=10)
+    log = harness.open(clean=True, recovery_point=10, known_end=10)
     assert [segment.transaction_index.entries for segment in log.segments] == expected
     assert log.recovery_point == 10
     assert log_notes.SUSPECT_FILE not in harness.names()
@@ -182,7 +182,7 @@ def test_no_content_of_the_notes_keeps_a_sound_log_from_opening(seed):
     for note in (log_notes.SEGMENTS_FILE, log_notes.SYNCED_FILE, log_notes.SUSPECT_FILE)[: 2 + seed % 2]:
         file = harness.disk.open(f"{harness.path}/{note}", create=True)
         file.write_at(chance.randrange(file.size() + 1), [chance.randbytes(chance.randrange(60))])
-    assert harness.open(clean=True, recovery_point=10, synced_to=10, last_run=0).log_end_offset == 10
+    assert harness.open(clean=True, recovery_point=10, known_end=10, last_run=0).log_end_offset == 10
 
 
 def test_a_synced_offset_counts_only_for_the_run_that_wrote_it():

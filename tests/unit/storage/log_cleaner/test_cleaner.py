@@ -70,7 +70,7 @@ def test_the_cleaner_offset_is_checkpointed_and_reloaded() -> None:
     assert machine.text(f"{directory}/cleaner-offset-checkpoint") == f"0\n1\nt 0 {reached}\n"
     assert machine.manager.shutdown()
     again = machine.make_manager(("/a", "/b"))
-    assert again.checkpoints.cleaner_offsets == {TopicPartition("t", 0): reached}
+    assert again.registry.checkpoints.cleaner_offsets == {TopicPartition("t", 0): reached}
 
 
 def test_a_recreated_log_is_dirty_from_its_start() -> None:
@@ -91,7 +91,7 @@ def test_a_cleaner_offset_beyond_the_log_end_is_dropped_at_startup() -> None:
         TopicPartition("t", 0), machine.manager.directories[0], 41
     )
     assert machine.manager.shutdown()
-    assert machine.make_manager(("/a",)).checkpoints.cleaner_offsets == {}
+    assert machine.make_manager(("/a",)).registry.checkpoints.cleaner_offsets == {}
 
 
 def test_checkpoint_entries_of_missing_logs_are_removed_from_the_file() -> None:
@@ -266,7 +266,7 @@ def test_shutdown_aborts_all_cleanings_and_the_logs_reopen() -> None:
     assert not [name for name in machine.names(log) if name.endswith((".cleaned", ".swap"))]
     assert machine.manager.shutdown()
     again = machine.make_manager(("/a",))
-    assert again.logs["t", 0].segments.base_offsets == log.segments.base_offsets  # type: ignore[index]
+    assert again.registry.logs["t", 0].segments.base_offsets == log.segments.base_offsets  # type: ignore[index]
 
 
 def test_removing_the_compact_policy_aborts_the_cleaning() -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PendingDeletions
@@ -65,7 +66,7 @@ class MoveHarness:
         self.due: deque[Callable[[], None]] = deque()
         self.failed: list[LogDirectory] = []
         self.manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=self.entropy, directories=["/a", "/b"],
+            disk=self.disk, clock=Timeline(self.clock), entropy=self.entropy, directories=["/a", "/b"],
             config_for=lambda _: self.config, on_directory_failure=self.failed.append,
         )  # fmt: skip
         self.manager.registry.make_future_logs = self._make
@@ -77,7 +78,7 @@ class MoveHarness:
 
     def _make(self, deletions: PendingDeletions) -> FutureLogs:
         return FutureLogs(
-            self.manager, clock=self.clock, entropy=self.entropy, deletions=deletions,
+            self.manager.registry, clock=self.clock, entropy=self.entropy, deletions=deletions,
             config_for=lambda _: self.config, run_blocking=self._run,
             call_later=lambda _, call: self.due.append(call), assign=self._assign, threads_max=1,
         )  # fmt: skip
@@ -173,7 +174,7 @@ def test_a_moved_log_keeps_its_records_epochs_and_producers() -> None:
     assert whole.startswith(before)
     epochs, producers = list(log.leader_epochs.entries), dict(log.producers.producers)
     assert machine.manager.shutdown()
-    again = machine.start().logs[KEY]
+    again = machine.start().registry.logs[KEY]
     assert again.directory.path == "/b"
     assert records(again) == whole
     assert list(again.leader_epochs.entries) == epochs
@@ -238,7 +239,7 @@ def test_a_move_includes_appends_rolls_and_truncations_made_while_it_runs(seed: 
     assert log.directory.path == "/b"
     start, end, before = log.log_start_offset, log.log_end_offset, records(log)
     machine.disk.crash(dice)  # everything was synced before the switch
-    again = machine.start().logs[KEY]
+    again = machine.start().registry.logs[KEY]
     assert (again.log_start_offset, again.log_end_offset) == (start, end)
     assert records(again) == before
 
@@ -286,7 +287,7 @@ def test_retention_reads_again_if_the_log_moved_during_its_read(last: str) -> No
     machine.clock.advance_ms(100_000)
     machine.log(2)
     assert machine.manager.shutdown()
-    logs = machine.start().logs  # the ages of sealed segments are now unknown
+    logs = machine.start().registry.logs  # the ages of sealed segments are now unknown
     retention = Retention(
         disk=machine.disk, clock=machine.clock, logs=logs, high_watermark=lambda _: logs[KEY].log_end_offset,
         run_blocking=OvertakenWorker(machine, logs[KEY], last),
@@ -304,7 +305,9 @@ def test_retention_reads_again_if_the_log_moved_during_its_read(last: str) -> No
 def test_the_scrub_does_not_take_a_move_for_corruption(last: str) -> None:
     machine = MoveHarness()
     log = machine.log(4)
-    scrub = Scrub(machine.disk, machine.manager.logs, OvertakenWorker(machine, log, last), lambda _: 0)
+    scrub = Scrub(
+        machine.disk, machine.manager.registry.logs, OvertakenWorker(machine, log, last), lambda _: 0
+    )
     scrub.begin()
     scrub.step(1 << 30)
     assert (log.directory.path, machine.failed, log.damage) == (last, [], None)
@@ -398,7 +401,7 @@ def test_shutdown_empties_a_partial_copy_and_startup_resumes_the_move() -> None:
     machine, before = interrupted_move()
     (copy,) = [path for path in machine.partition_dirs() if path.startswith("/b")]
     assert machine.disk.list_dir(copy) == ["partition.metadata"]
-    again = machine.start().logs[KEY]
+    again = machine.start().registry.logs[KEY]
     assert again.directory.path == "/a"
     machine.run()
     assert again.directory.path == "/b"
@@ -421,7 +424,7 @@ def interrupted_move() -> tuple[MoveHarness, list]:
 def test_an_incomplete_copy_does_not_replace_the_log_even_if_the_metadata_names_its_directory() -> None:
     machine, before = interrupted_move()
     machine.assigned[KEY] = "/b"
-    again = machine.start().logs[KEY]
+    again = machine.start().registry.logs[KEY]
     assert (again.directory.path, records(again)) == ("/a", before)
 
 
@@ -429,7 +432,7 @@ def test_startup_keeps_a_future_copy_while_its_source_directory_is_offline() -> 
     machine, _ = interrupted_move()
     machine.assigned[KEY] = "/a"
     machine.refuse(("", "/a"))
-    assert KEY not in machine.start().logs
+    assert KEY not in machine.start().registry.logs
     assert [name for name in machine.disk.list_dir("/b") if name.endswith("-future")]
 
 
@@ -524,7 +527,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
             assert records(log) == before
         machine.disk.on_operation = None
         machine.disk.crash(random.Random(fail_at))
-        again = machine.start().logs[KEY]
+        again = machine.start().registry.logs[KEY]
         assert (again.log_start_offset, again.log_end_offset) == (2, 20), fail_at
         assert records(again) == before, fail_at
         machine.run()

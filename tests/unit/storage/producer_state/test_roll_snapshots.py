@@ -44,7 +44,7 @@ def test_a_snapshot_has_every_change_before_its_roll(seed):
         elif draw < 0.92:
             continue
         elif draw < 0.93:
-            log.producers.remove_expired(FIRST_TIMESTAMP + 2 * log.producers.expiration_ms)
+            list(log.producers.remove_expired_in_steps(FIRST_TIMESTAMP + 2 * log.producers.expiration_ms))
         elif draw < 0.94:
             log.truncation.truncate_to(max(0, log.log_end_offset - 3))
         elif log.log_end_offset not in log.producers.snapshot_offsets and log.segments.active.size:

@@ -168,9 +168,9 @@ def test_a_marker_with_a_newer_epoch_fences_and_resets_the_sequence(log: Log) ->
 def test_idle_producers_expire_unless_they_have_an_open_transaction(log: Log) -> None:
     produce(log, 0, transactional=True)
     log.append([batch(producer_id=8, producer_epoch=0, base_sequence=0)], leader_epoch=0)
-    log.producers.remove_expired(FIRST_TIMESTAMP + DAY_MS - 1)
+    list(log.producers.remove_expired_in_steps(FIRST_TIMESTAMP + DAY_MS - 1))
     assert set(log.producers.producers) == {7, 8}
-    log.producers.remove_expired(FIRST_TIMESTAMP + DAY_MS)
+    list(log.producers.remove_expired_in_steps(FIRST_TIMESTAMP + DAY_MS))
     assert set(log.producers.producers) == {7}
 
 
@@ -262,10 +262,10 @@ def test_a_verification_that_no_batch_or_marker_follows_expires(log: Log) -> Non
     producers = log.producers
     abandoned = producers.start_verification(7, 0, 0)
     used_again = producers.start_verification(8, 0, 0)
-    producers.remove_expired(FIRST_TIMESTAMP)
+    list(producers.remove_expired_in_steps(FIRST_TIMESTAMP))
     recent = producers.start_verification(9, 0, 0)
     assert producers.start_verification(8, 0, 0) is used_again
-    producers.remove_expired(FIRST_TIMESTAMP + DAY_MS)
+    list(producers.remove_expired_in_steps(FIRST_TIMESTAMP + DAY_MS))
     assert not producers.end_verification(7, abandoned)
     assert producers.end_verification(8, used_again)
     assert producers.end_verification(9, recent)

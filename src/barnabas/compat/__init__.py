@@ -1,1 +1,0 @@
-"""Keeps the import paths and names of earlier releases working."""
