@@ -471,8 +471,8 @@ def test_remaining_expired_offsets_are_deleted_without_waiting_for_the_next_chec
     for start in range(0, 5_000, 500):
         commit(groups, dict.fromkeys(range(start, start + 500), 1))
     offsets = groups.shard(G).offsets
-    groups.broker.clock.set_wall_ms(groups.broker.clock.wall_ms() + 8 * DAY_MS)
-    groups.broker.pass_ms(groups.config.offsets_retention_check_interval_ms + 5_000)
+    groups.broker.pass_ms(8 * DAY_MS)  # in one step, so that only one periodic check runs
+    assert offsets.expirations < 5_000
     for _ in range(2):
         groups.broker.pass_ms(100)
     assert offsets.expirations == 5_000
