@@ -81,7 +81,7 @@ def responses_and_files(event, *, is_postponed):
         if is_postponed:
             jobs = broker.postpone()
             client.send(request, PRODUCE)
-            broker.services.fast_path.produces.decompression = None
+            broker.services.fast_path.produces.decompression = mock.Mock(is_worthwhile=lambda _: False)
             assert (client.responses, steady.partition.log.log_end_offset) == ([], 2)
         MEANWHILE[event](steady)
         if is_postponed:

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import pytest
 
+from barnabas.base.clock import SystemClock
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
 from barnabas.security.jaas import parse_jaas, parse_jaas_file
 from barnabas.security.principal_rules import PrincipalRules
@@ -28,7 +29,7 @@ USERS = {"user": SHA_256.record("user", SALTED, b64decode(SALT), 4096)}
 
 
 def scram_server(*received):
-    server = ScramServer(SHA_256, USERS.get, SERVER_NONCE, b"secret")
+    server = ScramServer(SHA_256, USERS.get, SERVER_NONCE, b"secret", None)
     return [server.evaluate(message) for message in received], server.user
 
 
@@ -125,7 +126,7 @@ def test_fuzzed_jaas_mapping_rules_and_key_sets_parse_or_raise_their_declared_er
     module = "a.B required /* c */ k=\"v\\7\" l='w' m=x;"
     assert accepted(parse_jaas, module, SecurityConfigError)
     assert accepted(
-        lambda text: parse_jaas_file(text, "f"), f"A {{ {module} }};\nB {{}};", SecurityConfigError
+        lambda text: parse_jaas_file(text, "f", {}), f"A {{ {module} }};\nB {{}};", SecurityConfigError
     )
     assert accepted(
         lambda text: PrincipalRules(text).user("CN=a"),
@@ -153,7 +154,7 @@ def test_a_fuzzed_sasl_message_is_accepted_only_if_its_credentials_are_intact(ac
     for parse, valid, essential in (
         (lambda text: user_after(PlainServer({"user": digest("pw")}), text), "user\0user\0pw", "\0user\0pw"),
         (
-            lambda text: user_after(OAuthBearerServer(validator), text),
+            lambda text: user_after(OAuthBearerServer(validator, SystemClock()), text),
             f"n,a=user,\1auth=Bearer {token}\1x=y\1\1",
             token[:-1],
         ),

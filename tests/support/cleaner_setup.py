@@ -21,12 +21,14 @@ from barnabas.storage.compaction.task import (
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner.cleaner import LogCleaner
 from barnabas.storage.log_cleaner.config import CleanerConfig
+from barnabas.storage.log_cleaner.task import active_producers, make_task
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
 from harness.batches import build_batch
 from tests.support.seeded_entropy import ZeroEntropy
+from tests.support.steps import result_of
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID
 
 COMPACT = LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=500)
@@ -176,3 +178,11 @@ class CleanerHarness:
 
 def failure(kind: FailureKind, error: int = 0) -> CleaningFailure:
     return CleaningFailure(kind=kind, message="as told", errno=error)
+
+
+def task_for(log, found, now_ms):
+    """Return the task that compacts a range of a log that has no high watermark."""
+    producers = result_of(active_producers(log))
+    return make_task(
+        log, found, CleanerConfig(), now_ms=now_ms, hash_seed=1, high_watermark=None, producers=producers
+    )

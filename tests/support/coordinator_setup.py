@@ -60,6 +60,7 @@ class Groups:
             controller=controller,
             replicas=broker.manager,
             clock=broker.timeline,
+            cold_reads=None,
             entropy=SystemEntropy(),
             wheel=broker.wheel,
             call_soon=broker.soon.append,

@@ -119,6 +119,6 @@ def from_directory(directory: Path, question: FetchQuery) -> dict[str, Any]:
     settings = load_settings(overrides=[f"log.dirs={directory}"])
     view = view_partition(
         settings, question.topic, question.partition,
-        disk=OsDisk(), clock=SystemClock(), entropy=SystemEntropy(),
+        disk=OsDisk(), clock=SystemClock(), entropy=SystemEntropy(), progress=lambda _: None,
     )  # fmt: skip
     return explain(view.broker, question)

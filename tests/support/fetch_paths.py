@@ -17,6 +17,7 @@ from barnabas.protocol import messages as m
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchPartitionResult
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.region import FileSlice
+from barnabas.system.worker import run_inline
 from harness import toolchain
 from harness.wire import decode_response
 from tests.support.connections import SocketlessConnection
@@ -61,7 +62,7 @@ class _Reasons(Counter):
 def _peer(broker, extension):
     services = services_with(broker.manager, broker.fetches)
     services.image, services.clock = broker.image, broker.clock
-    services.fast_path = FastPath(services, extension, decode_and_serve)
+    services.fast_path = FastPath(services, extension, decode_and_serve, run_inline)
     broker.manager.fetch_reasons = _Reasons()
     return Peer(services)
 

@@ -32,6 +32,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 from harness.batches import build_batch
 
@@ -142,7 +143,7 @@ class Broker:
             log_manager=self.logs,
             image=self.image,
             log_config_for=lambda topic: self.configs.get(topic, LogConfig()),
-            **options,
+            **{"steps": StepRunner()} | options,
         )
         self.fetches = FetchService(self.manager, clock=self.timeline, call_soon=self.soon.append, **own)
         self.logs.directory._on_failure = lambda directory, error: self.manager.log_directory_failed(

@@ -100,8 +100,8 @@ class LocalCommands:
 
     local: LocalServices
 
-    def __init__(self, steps: StepRunner | None = None) -> None:
-        self._steps = steps or StepRunner()
+    def __init__(self, steps: StepRunner) -> None:
+        self._steps = steps
         self._commands: dict[str, Command] = {}
         self.answered = 0
         self.failed = 0

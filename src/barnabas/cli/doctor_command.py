@@ -143,9 +143,7 @@ def command(
     progress = _Progress(quiet=quiet)
     silence_logging(context)
     try:
-        found = examine(
-            roots, jobs=jobs, live=live, must_lock=repair is not None, on_progress=progress.update
-        )
+        found = examine(roots, jobs=jobs, live=live, must_lock=bool(repair), on_progress=progress.update)
     except CannotExamineError as error:
         print_error(str(error))
         context.exit(EXIT_USAGE)

@@ -144,11 +144,11 @@ class PartDecoder:
         self,
         url: str | None,
         timeout_s: float,
-        map_entries: MapEntries = None,
-        messages: Mapping[str, "LocalMessage"] | None = None,
-        formats: Mapping[str, NumberFormat] | None = None,
+        map_entries: MapEntries,
+        messages: Mapping[str, "LocalMessage"] | None,
+        formats: Mapping[str, NumberFormat] | None,
         *,
-        key_window: WindowFormat | None = None,
+        key_window: WindowFormat | None,
     ) -> None:
         from barnabas.registry import serde
         from barnabas.registry.errors import DataError

@@ -63,7 +63,7 @@ class Backoff:
         timeout_s: float,
         sleep: Callable[[float], None],
         now_s: Callable[[], float],
-        on_retry: Callable[[ClientError], None] | None = None,
+        on_retry: Callable[[ClientError], None] | None,
     ) -> None:
         self._timeout_s = timeout_s
         self._sleep = sleep

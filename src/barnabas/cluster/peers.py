@@ -31,7 +31,7 @@ class Peers:
     """A pool of connections for each broker and API. Requests can overtake each other.
 
     Args:
-        cluster_id: returns this broker's cluster id. Without it, any broker is trusted.
+        cluster_id: returns this broker's cluster id.
     """
 
     def __init__(
@@ -41,11 +41,9 @@ class Peers:
         *,
         node_id: int,
         timeout_ms: int,
-        cluster_id: Callable[[], str | None] | None = None,
+        cluster_id: Callable[[], str | None],
     ) -> None:
-        self.connector = connector
-        if cluster_id is not None:
-            self.connector = replace(connector, confirm=partial(self._confirm_cluster, cluster_id))
+        self.connector = replace(connector, confirm=partial(self._confirm_cluster, cluster_id))
         self._foreign_addresses: set[Address] = set()
         self._image = image
         self._client_id = f"broker-{node_id}"

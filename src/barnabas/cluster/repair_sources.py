@@ -39,23 +39,22 @@ _CONTROLLER_TIMEOUT_MS: Final = 5_000
 
 
 class ClusterReplicas(Replicas):
-    """The other replicas of this broker's partitions. Without `own`, only `peers` works."""
+    """The other replicas of this broker's partitions."""
 
     def __init__(
         self,
         image: MetadataImage,
         peers: Peers,
         node_id: int,
-        own: tuple[ReplicaManager, LogRegistry] | None = None,
+        own: tuple[ReplicaManager, LogRegistry],
         *,
-        quorum: Quorum | None = None,
+        quorum: Quorum,
     ) -> None:
         self._quorum = quorum
         self._image = image
         self._peers = peers
         self._node_id = node_id
-        if own is not None:
-            self._replicas, self._logs = own
+        self._replicas, self._logs = own
 
     def _is_other(self, broker_id: int) -> bool:
         broker = self._image.brokers.get(broker_id)
@@ -173,7 +172,7 @@ class ClusterReplicas(Replicas):
     def _may_elect_unclean(self, key: TopicPartition) -> Steps[bool]:
         """Return False if the controller says so. Only a leader with a replica out of sync needs to know."""
         state = self._image.partition(*key)
-        if not (self._quorum and state) or state.leader != self._node_id or has_full_isr(state):
+        if not state or state.leader != self._node_id or has_full_isr(state):
             return True
         request = unclean_config_request([key.topic])
         send = partial(self._quorum.send, "consent", request, timeout_ms=_CONTROLLER_TIMEOUT_MS)

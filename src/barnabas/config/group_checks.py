@@ -21,7 +21,7 @@ _DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 
 
 def validate_group_configs(
-    values: Mapping[str, str], brokers: BrokerConfigs, before: Mapping[str, str] | None = None
+    values: Mapping[str, str], brokers: BrokerConfigs, before: Mapping[str, str]
 ) -> None:
     """Check all configs of a group against their types and the broker's limits for groups.
 
@@ -43,7 +43,7 @@ def validate_group_configs(
             _check_limits(name, value, brokers)
     for kind in _KINDS:
         _check_session(kind, parsed, brokers)
-    changed = {name: text for name, text in values.items() if text != (before or {}).get(name)}
+    changed = {name: text for name, text in values.items() if text != before.get(name)}
     if "streams.assignor.name" in changed and parsed["streams.assignor.name"] != "sticky":
         raise _invalid("streams.assignor.name must be sticky, the only task assignor of this broker")
     tags = [tag.strip() for tag in (changed.get("streams.rack.aware.assignment.tags") or "").split(",")]

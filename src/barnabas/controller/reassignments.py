@@ -39,7 +39,7 @@ def plan_reassignments(
     image: MetadataImage,
     placement: Placement,
     may_change_factor: bool,
-    defaults: BrokerConfigs | None = None,
+    defaults: BrokerConfigs,
 ) -> tuple[list[VersionedRecord], list[ReassignmentResult]]:
     """Return the records that reassign partitions, and a result for each.
 

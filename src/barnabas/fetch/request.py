@@ -48,7 +48,7 @@ def serve_fetch(
     context: FetchContext,
     request: messages.FetchRequest,
     fetch_max_bytes: int,
-    counting: Callable[[Respond], Respond] | None = None,
+    counting: Callable[[Respond], Respond] | None,
 ) -> None:
     """Serve a Fetch request in Python; the response goes to `context`, now or after a wait.
 

@@ -72,11 +72,9 @@ class QuietChanges:
 
     __slots__ = ("_call_soon", "_steps", "_waiting")
 
-    def __init__(
-        self, call_soon: Callable[[Callable[[], None]], None], steps: StepRunner | None = None
-    ) -> None:
+    def __init__(self, call_soon: Callable[[Callable[[], None]], None], steps: StepRunner) -> None:
         self._call_soon = call_soon
-        self._steps = steps or StepRunner()
+        self._steps = steps
         self._waiting: deque[QuietReaders] = deque()
 
     def readers_of(self, partition: Partition) -> QuietReaders:

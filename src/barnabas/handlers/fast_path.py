@@ -34,7 +34,7 @@ class FastPath:
     Args:
         native: the extension; without it every request is declined.
         python_path: serves a Produce request that is declined.
-        run_decompression: runs work on other threads; without it, the event loop decompresses all batches.
+        run_decompression: runs work on other threads.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class FastPath:
         services: Services,
         native: Extension | None,
         python_path: PythonPath,
-        run_decompression: RunBlocking | None = None,
+        run_decompression: RunBlocking,
     ) -> None:
         self.native = native
         self.produces = FastProduces(native, services, python_path, run_decompression)  # type: ignore[arg-type]

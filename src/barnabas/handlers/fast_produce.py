@@ -60,9 +60,9 @@ class FastProduces:
         native: Extension,
         services: Services,
         python_path: PythonPath,
-        run_decompression: RunBlocking | None = None,
+        run_decompression: RunBlocking,
     ) -> None:
-        self.decompression = run_decompression and Decompression(run_decompression, services.clock)
+        self.decompression = Decompression(run_decompression, services.clock)
         self.large_bytes = min(POSTPONED_BATCH_BYTES_MIN)
         self.deferred: list[DeferredProduce] = []
         self.paths: defaultdict[str | None, int] = defaultdict(int)
@@ -80,7 +80,6 @@ class FastProduces:
         may_postpone = (
             len(frame) > self.large_bytes
             and not context.has_request_quota  # a request quota counts only the event loop's time
-            and self.decompression is not None
             and self.decompression.is_worthwhile(context)
         )
         self.deferred.append((context, frame, offset, writable, may_postpone))
@@ -137,7 +136,6 @@ class FastProduces:
                 context.connection.end_with_peer()
             context.drop_if_disconnected()
 
-        assert self.decompression is not None
         self.postponed += 1
         # As for acks=0, this wait must not cost a departing peer its last requests.
         _note_waiting(context, len(frame), acks=0)

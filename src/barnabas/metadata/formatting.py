@@ -133,7 +133,7 @@ def inspect_log_dirs(
     metadata_dir: str,
     node_id: int,
     entropy: Entropy,
-    cluster_id: str | None = None,
+    cluster_id: str | None,
     holds_metadata: bool = True,
 ) -> LogDirsPlan:
     """Validate the directories and plan their formatting, without writing anything.

@@ -152,9 +152,9 @@ class OutputQueue:
         staging: memoryview,
         zero_copy_min_bytes: int,
         counters: OutputCounters,
-        cold_reads: ColdReads | None = None,
-        resume: Callable[[], None] | None = None,
-        run_sender: RunBlocking | None = None,
+        cold_reads: ColdReads | None,
+        resume: Callable[[], None] | None,
+        run_sender: RunBlocking | None,
         has_small_buffer: bool = False,
     ) -> None:
         """Create an empty queue.

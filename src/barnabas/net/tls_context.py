@@ -145,9 +145,7 @@ def _load(config: TlsConfig) -> tuple[ssl.SSLContext, KeyPem, list[Validity]]:
         return context, key, []
 
 
-def make_client_context(
-    config: TlsConfig, *, check_hostname: bool, key: KeyPem | None = None
-) -> ssl.SSLContext:
+def make_client_context(config: TlsConfig, *, check_hostname: bool, key: KeyPem | None) -> ssl.SSLContext:
     """Read the stores and return a client's context, or raise TlsConfigError.
 
     Args:

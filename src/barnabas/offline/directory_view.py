@@ -61,7 +61,7 @@ def view_partition(
     disk: Disk,
     clock: Clock,
     entropy: Entropy,
-    progress: Callable[[RecoveryProgress], None] | None = None,
+    progress: Callable[[RecoveryProgress], None],
 ) -> DirectoryView:
     """Open one partition of `log.dirs` without changing any file. The partition need not exist.
 

@@ -107,11 +107,6 @@ def write_varint(value: int) -> bytes:
     return bytes(made)
 
 
-def compact_length(length: int) -> bytes:
-    """Encode a length or count for a flexible version; -1 is null."""
-    return VARINTS[length + 1] if length < 127 else write_varint(length + 1)
-
-
 def bad_length(length: int, left: int) -> NoReturn:
     """Raise Fault for a length that is negative or exceeds the bytes left."""
     if length == -1:

@@ -17,7 +17,6 @@ from barnabas.system.disk import Buffer
 
 _U32 = Struct("<I")
 _U32_BIG = Struct(">I")
-_U64 = Struct("<Q")
 
 GZIP_BYTES_MIN = 18
 _GZIP_START = b"\x1f\x8b\x08"

@@ -13,9 +13,7 @@ from barnabas.base.errors import DecodeError
 from barnabas.base.limits import HEADER_TAGS_MAX
 from barnabas.native import extension
 from barnabas.protocol.api_keys import FLEXIBLE_FROM, ApiKey
-from barnabas.protocol.codec_runtime import FAULTS, Buffer, Fault, fault_reason, read_varint
-from barnabas.protocol.structures import Message
-from barnabas.system.region import FileSlice
+from barnabas.protocol.codec_runtime import FAULTS, Fault, fault_reason, read_varint
 
 _API_VERSIONS = int(ApiKey.API_VERSIONS)
 _FIXED = struct.Struct(">hhih")  # api key, api version, correlation id, length of the client id
@@ -141,16 +139,3 @@ def decode_response_header(frame: memoryview, api_key: int, api_version: int) ->
             f"cannot read the response header in a frame of {len(frame)} bytes: {fault_reason(fault)}"
         ) from None
     return correlation_id, position
-
-
-def response_parts(
-    header: RequestHeader, response: Message, version: int | None = None
-) -> list[Buffer | FileSlice]:
-    """Return a response frame as parts, header first, without its length.
-
-    Args:
-        version: the body's version if it is not the request's, such as 0 for an unsupported ApiVersions.
-    """
-    body_version = header.api_version if version is None else version
-    prefix = response_prefix(header.api_key, header.api_version, header.correlation_id)
-    return response.encode_parts(body_version, prefix)

@@ -51,13 +51,9 @@ HeaderFields = tuple[int, ...]
 LENGTH = Struct(">qi")
 PREFIX = Struct(">qii")
 """The fields before the magic, which a leader overwrites: base offset, batch length, leader epoch."""
-_ATTRIBUTES_TO_MAX_TIMESTAMP = Struct(">hiqq")
 _CRC = Struct(">I")
-_OFFSET = Struct(">q")
-_EPOCH = Struct(">i")
 
 _MAGIC_POSITION = 16
-_EPOCH_POSITION = 12
 # A batch of magic 0 or 1 is at least this long; it is only read as far as its magic byte.
 _LENGTH_MIN_ANY_MAGIC = 14
 
@@ -263,35 +259,6 @@ def parse_records(
         base_timestamp=header.base_timestamp,
         log_append_time_ms=append_time,
     )
-
-
-def stamp_offset_and_epoch(
-    batch: bytearray | memoryview, position: int, base_offset: int, partition_leader_epoch: int
-) -> None:
-    """Write the base offset and the leader epoch in place. The CRC covers neither."""
-    _OFFSET.pack_into(batch, position, base_offset)
-    _EPOCH.pack_into(batch, position + _EPOCH_POSITION, partition_leader_epoch)
-
-
-def stamp_max_timestamp(
-    batch: bytearray | memoryview,
-    position: int,
-    header: BatchHeader,
-    timestamp_type: TimestampType,
-    max_timestamp: int,
-) -> None:
-    """Write the timestamp type and max timestamp in place, and recompute the CRC. Needs the whole batch."""
-    attributes = _with_timestamp_type(header.attributes, timestamp_type)
-    _ATTRIBUTES_TO_MAX_TIMESTAMP.pack_into(
-        batch,
-        position + ATTRIBUTES_POSITION,
-        attributes,
-        header.last_offset_delta,
-        header.base_timestamp,
-        max_timestamp,
-    )
-    covered = memoryview(batch)[position + ATTRIBUTES_POSITION : position + header.size_bytes]
-    _CRC.pack_into(batch, position + CRC_POSITION, crc32c(covered, 0))
 
 
 def restamped_header(

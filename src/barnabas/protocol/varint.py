@@ -79,11 +79,5 @@ def encode_varint(value: int) -> bytes:
     return encode_uvarint(value << 1 if value >= 0 else (-value << 1) - 1)
 
 
-def varint_bytes(value: int) -> int:
-    """Return `len(encode_varint(value))`."""
-    raw = value << 1 if value >= 0 else (-value << 1) - 1
-    return (raw.bit_length() + 6) // 7 or 1
-
-
 _ONE_BYTE = tuple(bytes((value,)) for value in range(0x80))
 _ONE_BYTE_SIGNED = tuple((raw >> 1) ^ -(raw & 1) for raw in range(0x80))

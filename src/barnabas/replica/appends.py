@@ -63,7 +63,7 @@ class Appends:
         produces: Purgatory,
         clock: Clock,
         wake: Callable[[Partition, bool], None],
-        grants: Grants | None = None,
+        grants: Grants,
     ) -> None:
         self._grants = grants
         self._partitions = partitions
@@ -157,7 +157,7 @@ class Appends:
         if len(batch) > rules.max_message_bytes:
             is_valid = built.marker is not None
         try:
-            if is_valid and self._grants is not None and self._grants.append_built(partition, built):
+            if is_valid and self._grants.append_built(partition, built):
                 partition.traffic.add_batch(built.count, len(batch))
                 moved = len(partition.replica_set.isr) < 2 and partition.maybe_advance_high_watermark()
             else:
@@ -178,7 +178,7 @@ class Appends:
 
     def append_records(self, partition: Partition, pairs: list[tuple[bytes, bytes | None]]) -> bool:
         """Append (key, value) pairs like an uncompressed `append_built`, unless the extension declines."""
-        if self._grants is None or not self._grants.append_records(partition, pairs):
+        if not self._grants.append_records(partition, pairs):
             return False
         self._wake(partition, len(partition.replica_set.isr) < 2 and partition.maybe_advance_high_watermark())
         return True

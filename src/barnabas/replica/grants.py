@@ -202,7 +202,7 @@ class Grant:
             return error
         return None
 
-    def apply_batch(self, head: BatchHead, marker: EndTransactionMarker | None = None) -> None:
+    def apply_batch(self, head: BatchHead, marker: EndTransactionMarker) -> None:
         """Update the producer state after C appended a marker or a batch that does not just continue."""
         apply_head(self.segment, self.log.producers, head, 0, marker)
         if head.is_transactional:

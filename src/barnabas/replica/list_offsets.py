@@ -67,10 +67,8 @@ class OffsetsByTime:
 
     __slots__ = ("_lookups", "_partitions", "_steps")
 
-    def __init__(
-        self, partitions: HostedPartitions, lookups: ColdLookups, steps: StepRunner | None = None
-    ) -> None:
-        self._steps = steps or StepRunner()
+    def __init__(self, partitions: HostedPartitions, lookups: ColdLookups, steps: StepRunner) -> None:
+        self._steps = steps
         self._partitions = partitions
         self._lookups = lookups
 

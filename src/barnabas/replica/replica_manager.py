@@ -59,7 +59,7 @@ class ReplicaManager:
         wheel, call_soon, tries_max_per_turn: see `Purgatory`.
         image: the live metadata image, to which `apply_delta` subscribes.
         cold_reads: loads pages for lookups (F44); None makes lookups block on the disk.
-        steps: spreads long work over loop iterations; without it, such work runs at once.
+        steps: spreads long work over loop iterations.
         defer: see `Reactor.defer`. Coordinators use it to share writes.
 
     Attributes:
@@ -80,11 +80,11 @@ class ReplicaManager:
         log_config_for: Callable[[str], LogConfig],
         tries_max_per_turn: int = TRIES_MAX_PER_TURN,
         cold_reads: ColdReads | None = None,
-        steps: StepRunner | None = None,
+        steps: StepRunner,
         defer: Callable[[Callable[[], None]], bool] = lambda _: False,
     ) -> None:
         self.defer = defer
-        self.steps = steps or StepRunner()
+        self.steps = steps
         self.local_id = local_id
         self.clock = clock
         self.logs = log_manager

@@ -57,15 +57,13 @@ def parse_jaas(text: str) -> LoginModule:
     return module
 
 
-def parse_jaas_file(
-    text: str, path: str, properties: Mapping[str, str] | None = None
-) -> dict[str, list[LoginModule]]:
+def parse_jaas_file(text: str, path: str, properties: Mapping[str, str]) -> dict[str, list[LoginModule]]:
     """Return the login modules of each section of a file, or raise SecurityConfigError.
 
     Args:
         properties: Java system properties, for `${name}` in values.
     """
-    parser = _Parser(text, path, properties or {})
+    parser = _Parser(text, path, properties)
     sections: dict[str, list[LoginModule]] = {}
     while parser.kind != _END:
         if parser.value in sections:

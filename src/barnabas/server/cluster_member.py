@@ -73,7 +73,7 @@ class ClusterMember:
         clock: Timeline,
         entropy: Entropy,
         run_blocking: RunBlocking = run_inline,
-        listener_tls: Mapping[str, ListenerTls] | None = None,
+        listener_tls: Mapping[str, ListenerTls],
     ) -> None:
         self._run_blocking = run_blocking
         self._settings = settings
@@ -84,7 +84,7 @@ class ClusterMember:
         self._incarnations: list[bytes] = []
         self._last_run: LastRunWriter
         self._lead: ClockLead | None = None
-        self._listener_tls = listener_tls or {}
+        self._listener_tls = listener_tls
         self._security: list[PeerSecurity] = []
         self.failure: str | None = None
         quorum = Quorum(

@@ -71,7 +71,7 @@ class DynamicConfigs:
         controller: MetadataSource,
         directory_ids: Mapping[str, bytes],
         wall_ms: Callable[[], int | None] = lambda: None,
-        renew_outbound_tls: Callable[[Settings], None] | None = None,
+        renew_outbound_tls: Callable[[Settings], None] | None,
     ) -> None:
         self._renew_outbound_tls = renew_outbound_tls
         self._wall_ms = wall_ms

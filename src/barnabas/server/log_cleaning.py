@@ -21,7 +21,7 @@ from barnabas.net.reactor import Reactor
 from barnabas.storage.log_cleaner.coordinator_logs import is_slow_to_load
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.disk import Disk, OsDisk
-from barnabas.system.worker import POOLS, RunBlocking, WorkerPool
+from barnabas.system.worker import RunBlocking, WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.storage.compaction.task import Cleaning, CleaningTask
@@ -29,9 +29,6 @@ if TYPE_CHECKING:
     from barnabas.storage.log_cleaner.config import CleanerConfig
     from barnabas.storage.log_cleaner.replica_hold import IsrSource
     from barnabas.system.child_process import ChildProcess
-
-THREADS_MAX: Final = POOLS["barnabas-cleaner"].threads_max
-"""The most concurrent compactions, even if `log.cleaner.threads` is higher."""
 
 FIRST_CHECK_MS: Final = 1_000
 """The longest delay before the first check, so that a backlog does not wait for `log.cleaner.backoff.ms`."""
@@ -56,7 +53,7 @@ class LogCleaning:
         entropy: Entropy,
         disk: Disk,
         run_blocking: RunBlocking,
-        isr_source: IsrSource | None = None,
+        isr_source: IsrSource | None,
     ) -> None:
         self._isr_source = isr_source
         self._current_settings = current_settings

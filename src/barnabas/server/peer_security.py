@@ -70,7 +70,7 @@ class PeerSecurity:
 
 
 def peer_security(
-    settings: Settings, listener: str, mechanism_key: str, choose_key: ChooseKey | None = None
+    settings: Settings, listener: str, mechanism_key: str, choose_key: ChooseKey
 ) -> ClientSecurity:
     """Return the TLS and SASL settings for connecting to another node's listener, or raise ConfigError."""
     protocol = protocol_map(settings.static_values)[listener]

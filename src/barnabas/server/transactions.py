@@ -34,7 +34,7 @@ def make_transaction_coordinator(
     call_soon: Callable[[Callable[[], None]], None],
     cold_reads: ColdReads | None,
     was_clean: bool,
-    send: Send | None = None,
+    send: Send | None,
 ) -> TransactionCoordinator:
     """Create the transaction coordinator.
 

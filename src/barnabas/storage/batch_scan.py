@@ -82,7 +82,7 @@ def find_offset(
     start: int,
     end: int,
     offset: int,
-    read_at: Callable[[int, int], Buffer] | None = None,
+    read_at: Callable[[int, int], Buffer] | None,
     *,
     scanned: list[BatchPlace] | None = None,
 ) -> BatchPlace | None:
@@ -128,12 +128,11 @@ def find_timestamp(  # noqa: PLR0917 - those of find_offset, and the timestamp
     end: int,
     timestamp: int,
     from_offset: int,
-    read_at: Callable[[int, int], Buffer] | None = None,
+    read_at: Callable[[int, int], Buffer],
 ) -> Iterator[BatchPlace]:
     """Yield each batch with a timestamp >= `timestamp` and an offset >= `from_offset`. See `find_offset`."""
     unpack_from = _FOR_TIMESTAMP.unpack_from
     position = start
-    read_at = read_at or file.read_at
     while position + HEADER_BYTES <= end:
         header = read_at(position, HEADER_BYTES)
         if len(header) < HEADER_BYTES:

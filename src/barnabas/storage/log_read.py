@@ -26,7 +26,7 @@ def cut_slice(
     bound: LogOffsetMetadata,
     max_bytes: int,
     min_one_message: bool,
-    trace: LogTrace | None = None,
+    trace: LogTrace | None,
 ) -> FetchDataInfo:
     """Return a file slice from `place` to the nearest of `bound`, the segment's end and `max_bytes` (F21)."""
     position, end = place.position_in_segment, end_position(segment, bound)

@@ -68,7 +68,7 @@ _ANY_TIMESTAMP = -(2**63)
 
 
 def find_offset_for_timestamp(
-    log: Log, timestamp: int, scan_bytes: int | None = None, progress: SearchProgress | None = None
+    log: Log, timestamp: int, scan_bytes: int | None, progress: SearchProgress | None
 ) -> TimestampOffset | None:
     """Return the ListOffsets result from local segments, or None if no record is that late.
 

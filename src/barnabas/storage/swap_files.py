@@ -33,9 +33,7 @@ def is_left_by_restore(name: str) -> bool:
     )
 
 
-def finish_swaps(
-    disk: Disk, path: str, names: list[str], discard: Callable[[str], None] | None = None
-) -> list[str]:
+def finish_swaps(disk: Disk, path: str, names: list[str], discard: Callable[[str], None]) -> list[str]:
     """Remove incomplete and deleted files, complete pending swaps, and return the new directory listing.
 
     A compacted segment is written as `.cleaned`, renamed to `.swap` once synced, and gets its final name
@@ -44,7 +42,7 @@ def finish_swaps(
 
     Args:
         names: the current listing.
-        discard: schedules the unlinking of a `.deleted` file. By default it is unlinked at once.
+        discard: schedules the unlinking of a `.deleted` file.
     """
     if not any(name.endswith(LEFT_BY_SWAPS) for name in names):
         return names
@@ -55,7 +53,7 @@ def finish_swaps(
     swaps: list[str] = []
     for name in names:
         if name.endswith(DELETED_SUFFIX):
-            (discard or disk.unlink)(f"{path}/{name}")
+            discard(f"{path}/{name}")
         elif name.endswith(CLEANED_SUFFIX):
             disk.unlink(f"{path}/{name}")
         elif name.endswith(SWAP_SUFFIX):

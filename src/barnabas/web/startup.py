@@ -28,7 +28,7 @@ def start_web(
     *,
     metrics: tuple[str, int] | None,
     console: tuple[str, int] | None,
-    registry: tuple[str, int] | None = None,
+    registry: tuple[str, int] | None,
     registry_listener: str = "",
 ) -> MetricsProcess:
     """Bind the web addresses, schedule the start of the web process and return it. Raises MetricsError.

@@ -35,15 +35,15 @@ def brokers(static: dict[str, str] | None = None) -> BrokerConfigs:
 )
 def test_invalid_group_configs_are_rejected(values: dict[str, str], message: str) -> None:
     with pytest.raises(ApiError) as refused:
-        validate_group_configs(values, brokers(WIDE))
+        validate_group_configs(values, brokers(WIDE), {})
     assert refused.value.code is ErrorCode.INVALID_CONFIG
     assert message in (refused.value.message or "")
 
 
 def test_group_configs_within_the_brokers_limits_are_accepted() -> None:
     values = {"consumer.session.timeout.ms": "6000", "consumer.assignor.offload.enable": "false"}
-    validate_group_configs(values, brokers(WIDE))
-    assert group_limits("consumer.session.timeout.ms", brokers(WIDE)) == (1000, 60000)
+    validate_group_configs(values, brokers(WIDE), {})
+    assert group_limits("consumer.session.timeout.ms", brokers(WIDE), {}) == (1000, 60000)
     assert group_limits("streams.num.standby.replicas", brokers()) == (None, 2)
 
 

@@ -14,20 +14,10 @@ from barnabas.controller.feature_changes import FeatureUpdate, UpgradeType
 from barnabas.controller.topic_changes import PartitionsCreation
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta, MetadataImage
 from barnabas.metadata.metadata_log import MetadataLogConfig
-from barnabas.timing.steps import StepRunner
 from tests.support.broker_node import Node
+from tests.support.steps import result_of
 
 SNAPSHOT_OFTEN = MetadataLogConfig(max_record_bytes_between_snapshots=2000, max_retention_bytes=8000)
-
-
-def delete_topics(controller, names, ids):
-    results = []
-
-    def steps():
-        results.extend((yield from controller.delete_topics_in_steps(names, ids)))
-
-    StepRunner().run(steps())
-    return results
 
 
 def same(image: MetadataImage, other: MetadataImage) -> bool:
@@ -340,7 +330,7 @@ def test_invalid_feature_updates_return_kafkas_messages(
 def administer(controller: Controller) -> None:
     controller.create_topics([TopicCreation(name=f"t{i}", num_partitions=3) for i in range(5)])
     controller.create_partitions([PartitionsCreation(name="t1", count=7)])
-    delete_topics(controller, ["t2"], [])
+    result_of(controller.delete_topics_in_steps(["t2"], []))
     controller.allocate_producer_ids()
     setting = [ConfigAlteration(name="retention.ms", value="5")]
     controller.incremental_alter_configs(
@@ -421,7 +411,7 @@ def test_subscribers_are_notified_after_the_image_is_updated() -> None:
     topic_id = controller.create_topics([TopicCreation(name="t", num_partitions=2)])[0].topic_id
     assert list(heard[0].topics_created) == [topic_id]
     assert heard[0].partitions_changed == {(topic_id, 0): None, (topic_id, 1): None}
-    delete_topics(controller, [], [topic_id])
+    result_of(controller.delete_topics_in_steps([], [topic_id]))
     assert list(heard[1].topics_deleted) == [topic_id]
     assert heard[1].partitions_changed == {}
 
@@ -429,7 +419,7 @@ def test_subscribers_are_notified_after_the_image_is_updated() -> None:
 def test_deleting_a_topic_by_both_name_and_id_is_an_invalid_request() -> None:
     controller = Node().start()
     topic_id = controller.create_topics([TopicCreation(name="t")])[0].topic_id
-    results = delete_topics(controller, ["t"], [topic_id])
+    results = result_of(controller.delete_topics_in_steps(["t"], [topic_id]))
     assert [result.error for result in results] == [ErrorCode.INVALID_REQUEST]
     assert "t" in controller.image.topics
 

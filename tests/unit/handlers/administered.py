@@ -17,6 +17,7 @@ from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.server.groups import make_group_coordinator
 from barnabas.server.transactions import make_transaction_coordinator
 from barnabas.storage.log_manager import LogManager
+from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 from tests.support.broker_node import Node
 
@@ -40,18 +41,18 @@ def administered(**static_configs: str) -> Services:
     def config_for(topic: str):
         return configs.of(controller.image.config(ConfigResourceType.TOPIC, topic))
 
-    directories, timeline = list(DIRECTORIES), Timeline(node.clock)
+    timeline, wheel = Timeline(node.clock), TimerWheel(node.clock.monotonic_ms())
     logs = LogManager(
-        disk=node.disk, clock=timeline, entropy=node.entropy, directories=directories, config_for=config_for
+        disk=node.disk, clock=timeline, entropy=node.entropy, directories=DIRECTORIES, config_for=config_for
     )
     logs.start()
-    wheel = TimerWheel(node.clock.monotonic_ms())
     replicas = ReplicaManager(
         local_id=1,
         clock=timeline,
         wheel=wheel,
         call_soon=lambda call: None,
         log_manager=logs.registry,
+        steps=StepRunner(),
         image=controller.image,
         log_config_for=config_for,
     )
@@ -86,6 +87,7 @@ def administered(**static_configs: str) -> Services:
             wheel=wheel,
             call_soon=lambda call: None,
             cold_reads=None,
+            send=None,
         )
         controller.subscribe(lambda delta, image: made.metadata_changed())
         return made

@@ -59,5 +59,7 @@ def test_the_crash_note_appears_unless_every_directory_was_shut_down_cleanly(tmp
 def test_a_path_that_is_not_a_data_directory_is_refused(tmp_path: Path, name: str, words: str) -> None:
     settings = load_settings(overrides=[f"log.dirs={tmp_path / name}"])
     with pytest.raises(DirectoryViewError, match=words):
-        view_partition(settings, "orders", 0, disk=OsDisk(), clock=SystemClock(), entropy=SystemEntropy())
+        view_partition(
+            settings, "orders", 0, disk=OsDisk(), clock=SystemClock(), entropy=SystemEntropy(), progress=print
+        )
     assert list(tmp_path.iterdir()) == []

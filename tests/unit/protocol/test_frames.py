@@ -108,19 +108,6 @@ def test_random_bytes_are_a_header_or_a_decode_error() -> None:
         assert header.body_offset <= len(frame)
 
 
-def test_response_parts_joins_the_header_and_a_small_body() -> None:
-    header = RequestHeader(ApiKey.HEARTBEAT, 4, 77, "c", 0)
-    response = messages.HeartbeatResponse(error_code=25)
-    parts = frames.response_parts(header, response)
-    assert parts == [b"\0\0\0\x4d\0" + response.encode(4)]
-
-
-def test_a_response_can_be_encoded_in_another_version_than_its_request() -> None:
-    header = RequestHeader(ApiKey.API_VERSIONS, 99, 1, "c", 0)
-    response = messages.ApiVersionsResponse(error_code=35)
-    assert frames.response_parts(header, response, 0) == [b"\0\0\0\1" + response.encode(0)]
-
-
 def test_a_client_id_too_long_is_a_value_error() -> None:
     with pytest.raises(ValueError, match="request header"):
         frames.encode_request_header(ApiKey.METADATA, 9, 1, "x" * 32768)

@@ -19,8 +19,6 @@ from barnabas.protocol.record_batch import (
     parse_header,
     parse_records,
     restamped_header,
-    stamp_max_timestamp,
-    stamp_offset_and_epoch,
 )
 from barnabas.protocol.record_batch_builder import BatchBuilder, build_batch
 from barnabas.protocol.records import Record, decode_records, encode_record
@@ -145,21 +143,14 @@ def test_the_crc_covers_every_bit_from_the_attributes_on(place: int, bit: int) -
     assert not crc_matches(batch, 0, header)
 
 
-def test_stamping_offset_epoch_and_timestamp_in_place_keeps_the_crc_valid() -> None:
-    batch = bytearray(b"__" + build(golden_records()))
-    stamp_offset_and_epoch(batch, 2, 1 << 40, 7)
-    header = parse_header(batch, 2)
-    assert (header.base_offset, header.partition_leader_epoch) == (1 << 40, 7)
-    assert crc_matches(batch, 2, header), "offset and epoch are outside the checksum"
-    expected = restamped_header(
-        header, memoryview(batch)[2 + HEADER_BYTES :], TimestampType.LOG_APPEND_TIME, 12345
-    )
-    stamp_max_timestamp(batch, 2, header, TimestampType.LOG_APPEND_TIME, 12345)
-    stamped = parse_header(batch, 2)
-    assert stamped == expected
-    assert crc_matches(batch, 2, stamped)
-    assert stamped.timestamp_type is TimestampType.LOG_APPEND_TIME
-    assert {record.timestamp for record in parse_records(batch, 2, stamped)} == {12345}
+def test_a_restamped_header_has_a_valid_crc_and_gives_every_record_its_timestamp() -> None:
+    batch = build(golden_records())
+    section = batch[HEADER_BYTES:]
+    header = restamped_header(parse_header(batch), memoryview(section), TimestampType.LOG_APPEND_TIME, 12345)
+    stamped = HEADER.pack(*header) + section
+    assert crc_matches(stamped, 0, header)
+    assert header.timestamp_type is TimestampType.LOG_APPEND_TIME
+    assert {record.timestamp for record in parse_records(stamped, 0, header)} == {12345}
 
 
 def with_records(batch: bytes, **changes: int) -> bytes:

@@ -11,7 +11,6 @@ from barnabas.protocol.varint import (
     decode_varlong,
     encode_uvarint,
     encode_varint,
-    varint_bytes,
 )
 
 
@@ -19,14 +18,12 @@ from barnabas.protocol.varint import (
 def test_varint_round_trip(value: int) -> None:
     encoded = encode_varint(value)
     assert decode_varint(b"\xff" + encoded, 1, 1 + len(encoded)) == (value, 1 + len(encoded))
-    assert varint_bytes(value) == len(encoded)
 
 
 @given(st.integers(-(1 << 63), (1 << 63) - 1))
 def test_varlong_round_trip(value: int) -> None:
     encoded = encode_varint(value)
     assert decode_varlong(encoded, 0, len(encoded)) == (value, len(encoded))
-    assert varint_bytes(value) == len(encoded)
 
 
 @given(st.integers(0, (1 << 32) - 1))

@@ -9,11 +9,10 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.fetch import FetchIsolation, FetchReason
 from barnabas.storage.compaction.cleaning import InProcessCleaning
-from barnabas.storage.log_cleaner.config import CleanerConfig
 from barnabas.storage.log_cleaner.selection import measure
-from barnabas.storage.log_cleaner.task import make_task
 from barnabas.storage.log_config import LogConfig
 from harness.batches import build_batch
+from tests.support.cleaner_setup import task_for
 from tests.support.fetch_paths import fetch_path  # noqa: F401
 from tests.support.replica_setup import LOCAL_ID, TOPIC_ID, Broker, ask, fetch_params
 
@@ -51,7 +50,7 @@ def compact(broker: Broker) -> int:
     log = partition.log
     log.flush()
     found = measure(log, None, partition.high_watermark, broker.clock.wall_ms())
-    task = make_task(log, found, CleanerConfig(), now_ms=broker.clock.wall_ms(), hash_seed=1)
+    task = task_for(log, found, broker.clock.wall_ms())
     result = InProcessCleaning(task, broker.logs.disk, broker.clock, lambda _: None).run()
     assert result.failure is None
     replacement = log.replacer.begin(result.groups)

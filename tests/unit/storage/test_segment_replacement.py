@@ -11,12 +11,11 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.storage.compaction.cleaning import InProcessCleaning
 from barnabas.storage.compaction.task import CleanedGroup
 from barnabas.storage.log import Log
-from barnabas.storage.log_cleaner.config import CleanerConfig
 from barnabas.storage.log_cleaner.selection import measure
-from barnabas.storage.log_cleaner.task import make_task
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.retention import RetentionRules, delete_expired
 from harness.batches import build_batch
+from tests.support.cleaner_setup import task_for
 from tests.support.storage_setup import FIRST_TIMESTAMP, LogHarness
 
 CONFIG = LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=500, index_interval_bytes=100)
@@ -51,7 +50,7 @@ def clean(harness: LogHarness, log: Log) -> tuple[CleanedGroup, ...]:
     """Write the `.cleaned` files for all sealed segments."""
     log.flush()
     found = measure(log, None, log.log_end_offset, harness.clock.wall_ms())
-    task = make_task(log, found, CleanerConfig(), now_ms=harness.clock.wall_ms(), hash_seed=1)
+    task = task_for(log, found, harness.clock.wall_ms())
     result = InProcessCleaning(task, harness.disk, harness.clock, lambda _: None).run()
     assert result.failure is None
     assert result.groups

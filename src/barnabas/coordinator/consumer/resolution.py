@@ -50,7 +50,7 @@ def note_regex(
     core: ConsumerGroupCore,
     update: ConsumerGroupUpdate,
     now_ms: int,
-    may_describe: Callable[[str], bool] | None = None,
+    may_describe: Callable[[str], bool] | None,
 ) -> RegexChange:
     """Validate a member's regex and return how it changed; schedule matching it to topics when due.
 

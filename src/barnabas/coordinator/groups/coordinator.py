@@ -59,7 +59,7 @@ class GroupCoordinator:
         entropy: Entropy,
         wheel: TimerWheel,
         call_soon: Callable[[Callable[[], None]], None],
-        cold_reads: ColdReads | None = None,
+        cold_reads: ColdReads | None,
     ) -> None:
         self._topic = InternalTopic(topic, controller)
         self.config_of = config_of

@@ -72,9 +72,9 @@ class LogLoader:
         *,
         codec: RecordCodec,
         shard: Shard,
-        size: StateSize | None = None,
+        size: StateSize,
         now_us: Callable[[], int],
-        cold_reads: ColdReads | None = None,
+        cold_reads: ColdReads | None,
     ) -> None:
         self._log = log
         self._codec = codec
@@ -213,16 +213,14 @@ class LogLoader:
                 self._log_corruption(record.offset, error)
                 continue
             if kind in (ControlType.COMMIT, ControlType.ABORT):
-                if self._size is not None:
-                    self._size.end_transaction(header.producer_id, committed=kind is ControlType.COMMIT)
+                self._size.end_transaction(header.producer_id, committed=kind is ControlType.COMMIT)
                 self._shard.replay_transaction_end(header.producer_id, committed=kind is ControlType.COMMIT)
 
     def _replay_record(self, record: Record, producer_id: int) -> None:
         try:
             decoded = self._codec.decode(record.key, record.value)
             self._shard.replay(decoded, record.offset, producer_id)
-            if self._size is not None:
-                self._size.add(decoded, record.key or b"", record.value, producer_id)
+            self._size.add(decoded, record.key or b"", record.value, producer_id)
         except UnknownRecordError as error:
             if not self.unknown_count:
                 _log.warning(

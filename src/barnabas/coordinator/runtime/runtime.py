@@ -103,7 +103,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         wheel: TimerWheel,
         call_soon: Callable[[Callable[[], None]], None],
         make_shard: Callable[[int, Timers], ShardT],
-        cold_reads: ColdReads | None = None,
+        cold_reads: ColdReads | None,
     ) -> None:
         self.config = config
         self._codec = codec

@@ -66,7 +66,7 @@ class MarkerWriter:
         groups: Callable[[], GroupCoordinator],
         exists: Callable[[TopicPartition], bool],
         clock: Clock,
-        send: Send | None = None,
+        send: Send | None,
     ) -> None:
         self._send = send
         self._replicas = replicas

@@ -55,12 +55,11 @@ def java_host(host: str) -> str:
 
 
 def respond_once(
-    context: RequestContext, group_id: str = "", error_response: Callable[[ApiError], Message] | None = None
+    context: RequestContext, group_id: str, error_response: Callable[[ApiError], Message]
 ) -> Callable[[Message], None]:
     """Return a callback that sends its first response and ignores later ones, as after a commit timeout.
 
-    With `error_response`, a client that lost Read on the group while waiting gets
-    GROUP_AUTHORIZATION_FAILED instead.
+    A client that lost Read on the group while waiting gets GROUP_AUTHORIZATION_FAILED instead.
     """
     context.client_id = context.client_id[:KEPT_NAME_CHARS_MAX]
     pending = [context]
@@ -68,7 +67,7 @@ def respond_once(
     def respond(response: Message) -> None:
         if pending:
             waiting = pending.pop()
-            if error_response and not waiting.allows(Operation.READ, Resource.GROUP, group_id):
+            if not waiting.allows(Operation.READ, Resource.GROUP, group_id):
                 response = error_response(ApiError(ErrorCode.GROUP_AUTHORIZATION_FAILED))
             waiting.respond(response)
 

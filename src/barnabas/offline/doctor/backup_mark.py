@@ -21,7 +21,7 @@ def compare_mark(
     disk: Disk,
     root: str,
     image: MetadataImage | None,
-    metadata_root: str | None = None,
+    metadata_root: str | None,
     *,
     reads_segments: bool = True,
 ) -> Iterator[Finding]:

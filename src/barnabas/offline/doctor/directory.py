@@ -46,7 +46,7 @@ from barnabas.storage.partition_metadata import (
 )
 from barnabas.storage.repair.replacement import base_offset_of, segments_in
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.system.disk import Disk, DiskFile, OsDisk
+from barnabas.system.disk import Disk, DiskFile
 
 OFFSET_FILES = (
     checkpoint_file.RECOVERY_POINT_FILE,
@@ -213,12 +213,12 @@ def _metadata_unsynced_from(disk: Disk, report: RootReport, cluster: Cluster, pa
     return max((snapshot.end_offset for snapshot in list_snapshots(disk, path)), default=0)
 
 
-def compare_marker(report: RootReport, cluster: Cluster, disk: Disk | None = None) -> None:
+def compare_marker(report: RootReport, cluster: Cluster, disk: Disk) -> None:
     """Record a finding if the clean shutdown marker is not from the last run that opened the logs."""
     marked, last_run = report.broker_epoch, cluster.last_run(report.path)
     if marked is None or last_run is None or marked in (-1, last_run):
         return
-    if marked < last_run and cluster_in_lock_file(disk or OsDisk(), report.path, marked) is not None:
+    if marked < last_run and cluster_in_lock_file(disk, report.path, marked) is not None:
         return  # a later startup registered, and was interrupted before it removed the marker
     path = f"{report.path}/{CLEAN_SHUTDOWN_FILE}"
     cause = f"has broker epoch {marked}, the metadata has {last_run}"

@@ -20,7 +20,7 @@ def check_epoch_file(
     log_start_offset: int,
     may_lack_from: int | None,
     compacted: bool,
-    ends: Mapping[int, int] | None = None,
+    ends: Mapping[int, int],
     unsynced_from: int | None = None,
 ) -> tuple[list[tuple[int, int]] | None, Finding | None]:
     """Check leader-epoch-checkpoint; return its entries (None if it is corrupt) and any finding.
@@ -29,7 +29,7 @@ def check_epoch_file(
         seen: (epoch, first offset) of the batches.
         log_start_offset: records below it are deleted, though their segment may still exist.
         may_lack_from: epochs that start at or after this offset may be missing; None if none may.
-        ends: by epoch, the offset after its last batch. By default no gap follows an epoch.
+        ends: by epoch, the offset after its last batch.
         unsynced_from: a crash may have taken the batches of epochs that start at or after this offset.
     """
     try:
@@ -55,7 +55,7 @@ def check_epoch_file(
         log_end_offset=report.log_end_offset,
         may_lack_from=may_lack_from,
         compacted=compacted,
-        ends=ends or {},
+        ends=ends,
     )
     return entries, None if difference is None else derived(_KIND, path, difference)
 

@@ -52,7 +52,7 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
             report.add_all(_check_objects(objects, history, report, _served_from(target, report), jobs))
 
 
-def examine_again(found: Examination, *, jobs: int, changed: Collection[str] | None = None) -> None:
+def examine_again(found: Examination, *, jobs: int, changed: Collection[str]) -> None:
     """Run `examine_locked` again, and keep the findings about remote objects. Raises OSError, StoreError."""
     before = {report.path: report for _, report in found.partitions}
     examine_locked(found, jobs=jobs, changed=changed)

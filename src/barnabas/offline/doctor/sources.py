@@ -168,7 +168,7 @@ def stage_lost(
     report: PartitionReport,
     copy: str | None,
     *,
-    remote: str | None = None,
+    remote: str | None,
 ) -> Staged:
     """Write what can replace a log's losses to temporary files in its directory. Raises OSError.
 

@@ -34,7 +34,7 @@ class OAuthBearerServer(ServerExchange):
         clock: the broker's, which a test may have advanced. Tokens go by the system's time, as clients do.
     """
 
-    def __init__(self, validator: "TokenValidator | UnsignedValidator", clock: "Clock | None" = None) -> None:
+    def __init__(self, validator: "TokenValidator | UnsignedValidator", clock: "Clock") -> None:
         self._validator, self._clock = validator, clock
 
     def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:
@@ -52,8 +52,7 @@ class OAuthBearerServer(ServerExchange):
         except AuthenticationError as error:
             self.failure = str(error)
             return _REJECTION
-        if self._clock is not None:
-            self.expires_ms += self._clock.wall_ms() - int(time.time() * 1000)
+        self.expires_ms += self._clock.wall_ms() - int(time.time() * 1000)
         check_authorization_id(unescape_name(found["authzid"]), user)
         self.user = user
         return ""

@@ -88,7 +88,7 @@ class ScramServer(ServerExchange):
         find: Callable[[str], Any],
         nonce: str,
         secret: bytes,
-        tokens: "TokenLogins | None" = None,
+        tokens: "TokenLogins | None",
     ) -> None:
         self._tokens = tokens
         self._is_token = False

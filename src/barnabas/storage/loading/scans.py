@@ -29,7 +29,7 @@ class RecoveryProgress:
     Attributes:
         logs_left, segments_left: by directory.
         bytes_to_check: in the directories listed so far.
-        on_progress: the progress callback. The main thread calls it after each read, and periodically while waiting.
+        on_progress: the main thread calls it after each read, and periodically while waiting.
     """
 
     __slots__ = (

@@ -39,7 +39,7 @@ def is_slow_to_load(log: Log) -> bool:
 class CoordinatorLogs:
     """Decides when the coordinators' logs are rolled and compacted early."""
 
-    def __init__(self, monotonic_ms: Callable[[], int], isr_source: IsrSource | None = None) -> None:
+    def __init__(self, monotonic_ms: Callable[[], int], isr_source: IsrSource | None) -> None:
         self._monotonic_ms = monotonic_ms
         self._isr_source = isr_source or IsrSource()
         self._next_roll_ms: dict[TopicPartition, int] = {}

@@ -56,12 +56,10 @@ class _HeldLog:
 class ReplicaHold:
     """Remembers the logs whose tombstones or markers were kept, so that removal resumes without a write."""
 
-    def __init__(
-        self, source: IsrSource, wall_ms: Callable[[], int], expiry_ms: Callable[[], int] | None = None
-    ) -> None:
+    def __init__(self, source: IsrSource, wall_ms: Callable[[], int], expiry_ms: Callable[[], int]) -> None:
         self._source = source
         self._wall_ms = wall_ms
-        self._expiry_ms = expiry_ms or wall_ms
+        self._expiry_ms = expiry_ms
         self._held: dict[TopicPartition, _HeldLog] = {}
 
     def is_due(self, key: TopicPartition) -> bool:

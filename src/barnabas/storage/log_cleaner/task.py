@@ -21,21 +21,19 @@ def make_task(
     *,
     now_ms: int,
     hash_seed: int,
-    high_watermark: int | None = None,
-    producers: tuple[ActiveProducer, ...] | None = None,
+    high_watermark: int | None,
+    producers: tuple[ActiveProducer, ...],
     is_on_all_replicas: bool = True,
     wall_ms: int = 0,
 ) -> CleaningTask:
     """Return the task that compacts the range `found`, which has at least one segment. Raises OSError.
 
-    The keyword arguments are those of CleaningTask; `producers` may come from `active_producers`. New delete
+    The keyword arguments are those of CleaningTask; `producers` come from `active_producers`. New delete
     horizons count from `wall_ms` if that is later than `now_ms`, which may ignore a step of the clock.
     """
     limit = found.first_uncleanable_offset
     sealed = [segment for segment in cleaned.segments if segment.base_offset < limit]
     topic = cleaned.config
-    if producers is None:
-        producers = tuple(map(_active_producer, cleaned.producers.producers.values()))
     return CleaningTask(
         path=cleaned.path,
         segments=tuple([_to_clean(cleaned, segment) for segment in sealed]),

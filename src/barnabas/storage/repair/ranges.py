@@ -292,15 +292,14 @@ def _name(source: Hashable) -> str:
     return f"broker {source}" if isinstance(source, int) else str(source)
 
 
-def doctor_command(roots: Sequence[str], mode: str, key: TopicPartition | None = None) -> str:
-    options = mode if key is None else f"{mode} --partition {key}"
-    return f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair {options}`"
+def doctor_command(roots: Sequence[str], mode: str, key: TopicPartition) -> str:
+    return f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair {mode} --partition {key}`"
 
 
 def doctor_advice(
     roots: Sequence[str],
     left: Sequence[Damage],
-    key: TopicPartition | None = None,
+    key: TopicPartition,
     *,
     has_copies: bool = False,
     may_be_remote: bool = False,

@@ -129,9 +129,9 @@ PAGES: dict[str, Page] = {
 def make_console(
     target: Target,
     broker_socket: str,
-    store: Store | None = None,
-    parser: Parser | None = None,
-    statuses: GroupStatuses | None = None,
+    store: Store | None,
+    parser: Parser | None,
+    statuses: GroupStatuses,
 ) -> Starlette:
     """Return the console's web application, and start a thread that samples the broker's activity."""
     console = Console(

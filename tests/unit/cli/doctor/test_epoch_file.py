@@ -30,6 +30,7 @@ def cause(
         disk,
         PATH,
         seen,
+        ends={},
         report=PartitionReport(path="/t-0", name="t-0", log_end_offset=100),
         log_start_offset=log_start_offset,
         may_lack_from=may_lack_from,

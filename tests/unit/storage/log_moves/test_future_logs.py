@@ -290,7 +290,8 @@ def test_retention_reads_again_if_the_log_moved_during_its_read(last: str) -> No
     logs = machine.start().registry.logs  # the ages of sealed segments are now unknown
     retention = Retention(
         disk=machine.disk, clock=Timeline(machine.clock), logs=logs,
-        high_watermark=lambda _: logs[KEY].log_end_offset, run_blocking=OvertakenWorker(machine, logs[KEY], last),
+        high_watermark=lambda _: logs[KEY].log_end_offset,
+        run_blocking=OvertakenWorker(machine, logs[KEY], last),
     )  # fmt: skip
     retention.begin()
     StepRunner().run(retention.expire())
