@@ -451,7 +451,7 @@ class Log:
         )
 
     def offset_for_timestamp(
-        self, timestamp: int, scan_bytes: int | None, progress: SearchProgress | None = None
+        self, timestamp: int, scan_bytes: int | None = None, progress: SearchProgress | None = None
     ) -> TimestampOffset | None:
         """Find the first record at or after `timestamp`, or None, for ListOffsets.
 

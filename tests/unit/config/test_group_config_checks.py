@@ -43,7 +43,7 @@ def test_invalid_group_configs_are_rejected(values: dict[str, str], message: str
 def test_group_configs_within_the_brokers_limits_are_accepted() -> None:
     values = {"consumer.session.timeout.ms": "6000", "consumer.assignor.offload.enable": "false"}
     validate_group_configs(values, brokers(WIDE), {})
-    assert group_limits("consumer.session.timeout.ms", brokers(WIDE), {}) == (1000, 60000)
+    assert group_limits("consumer.session.timeout.ms", brokers(WIDE)) == (1000, 60000)
     assert group_limits("streams.num.standby.replicas", brokers()) == (None, 2)
 
 

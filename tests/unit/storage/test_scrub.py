@@ -49,7 +49,7 @@ def test_any_flipped_bit_is_found_and_outlasts_a_restart(seed):
     manager.shutdown()
     restarted = machine.start(config=LogManagerConfig(repairs=False)).registry
     assert list(restarted.damaged()) == [("t", 0)]
-    assert restarted.registry.unopened or restarted.registry.get("t", 0).damage
+    assert restarted.unopened or restarted.get("t", 0).damage
 
 
 def test_a_sound_log_is_read_whole_and_nothing_is_written():
