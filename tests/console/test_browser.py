@@ -157,13 +157,13 @@ def test_the_console_creates_a_topic_produces_and_tails_records_with_markup_and_
     producer, large = client(Producer, broker, message_max_bytes=20_000_000), b"0123456789" * 1_000_000
     producer.produce("notes", large)
     assert producer.flush(TIMEOUT_S) == 0
-    expect(column(page, "Records", 5).first).to_contain_text("of 10 MB")
+    expect(column(page, "Records", 5).first).to_contain_text("of 10.0 MB")
     expect(page.get_by_label("Key contains")).to_have_value("half typed")
     assert len(page.content()) < 20_000
     audit(page, "records")
     follow(page, "link", "1")
     with page.expect_download() as download:
-        page.get_by_role("link", name="Download 10 MB").click()
+        page.get_by_role("link", name="Download 10.0 MB").click()
     assert Path(download.value.path()).read_bytes() == large
     follow(page, "link", "Records")
     submit(page, "Show", key=MARKUP, format="hex")

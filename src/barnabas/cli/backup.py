@@ -13,10 +13,11 @@ from barnabas.backup.copying import OnProgress
 from barnabas.backup.restoring import Restored, restore
 from barnabas.backup.source import BackupError
 from barnabas.backup.taking import Backup, back_up
+from barnabas.base.quantities import counted, size_text
 from barnabas.cli.doctor_command import silence_logging
 from barnabas.cli.options import Duration, output_option
-from barnabas.cli.output import counted, print_json, print_line, print_notice, print_warnings
-from barnabas.cli.progress import draw, size_text
+from barnabas.cli.output import print_json, print_line, print_notice, print_warnings
+from barnabas.cli.progress import draw
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.storage.backup_marks import moment_text

@@ -13,6 +13,7 @@ import click
 
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
+from barnabas.base.quantities import counted
 from barnabas.cli.options import (
     Bootstrap,
     Duration,
@@ -25,7 +26,6 @@ from barnabas.cli.options import (
 from barnabas.cli.output import (
     Cell,
     Column,
-    counted,
     print_json,
     print_line,
     print_notice,

@@ -8,18 +8,17 @@ from typing import Any
 
 import click
 
+from barnabas.base.quantities import counted, size_text
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK, EXIT_USAGE
 from barnabas.cli.options import lines_output_option
 from barnabas.cli.output import (
     Column,
-    counted,
     print_error,
     print_json,
     print_line,
     print_notice,
     print_table,
 )
-from barnabas.cli.progress import size_text
 from barnabas.config.tiered_checks import store_problem
 from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine, missing_logs
 from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity

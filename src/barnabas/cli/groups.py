@@ -5,10 +5,11 @@ from typing import Any
 
 import click
 
+from barnabas.base.quantities import counted
 from barnabas.cli import group_offsets
 from barnabas.cli.group_status import check_option, exit_by, status_json, status_text, verdicts
 from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, filter_option, output_option
-from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
+from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster

@@ -100,11 +100,6 @@ def plain_table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]]) -> st
     return "".join(text)
 
 
-def counted(count: float, singular: str, plural: str | None = None) -> str:
-    """Return a count with its noun: `1 batch`, `2,000 batches`. The plural adds an s by default."""
-    return f"{count:,} {singular if count == 1 else plural or singular + 's'}"
-
-
 def _cell_text(cell: Cell) -> str:
     return "-" if cell is None else visible(str(cell))
 

@@ -4,7 +4,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from barnabas.cli.output import counted
+from barnabas.base.quantities import counted, size_text
 
 _INTERVAL_S = 0.2
 
@@ -97,15 +97,3 @@ def draw(text: str) -> None:
     if sys.stderr.isatty():
         sys.stderr.write(f"\r\x1b[K{text}")
         sys.stderr.flush()
-
-
-def size_text(size_bytes: int) -> str:
-    """Return a size in decimal units, such as `1.5 MB` or `250 kB`."""
-    if size_bytes < 1000:
-        return f"{size_bytes} B"
-    value = float(size_bytes)
-    for unit in ("kB", "MB", "GB", "TB"):
-        value /= 1000
-        if value < 999.5 or unit == "TB":
-            break
-    return f"{value:.0f} {unit}" if value >= 100 else f"{value:.1f} {unit}"

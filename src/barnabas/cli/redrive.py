@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from barnabas.base.quantities import counted
 from barnabas.cli.exit_codes import EXIT_FAILURE
 from barnabas.cli.options import (
     Bootstrap,
@@ -23,7 +24,6 @@ from barnabas.cli.options import (
 )
 from barnabas.cli.output import (
     Column,
-    counted,
     print_json,
     print_line,
     print_notice,

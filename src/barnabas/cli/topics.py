@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.quantities import counted
 from barnabas.base.uuids import uuid_text
 from barnabas.cli.options import (
     Bootstrap,
@@ -18,7 +19,6 @@ from barnabas.cli.options import (
 )
 from barnabas.cli.output import (
     Column,
-    counted,
     print_json,
     print_line,
     print_table,

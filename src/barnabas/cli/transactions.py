@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from barnabas.base.quantities import counted
 from barnabas.cli.options import (
     Bootstrap,
     Duration,
@@ -14,7 +15,7 @@ from barnabas.cli.options import (
     filter_option,
     output_option,
 )
-from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
+from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import transactions
 from barnabas.client.errors import BrokerError, error_name

@@ -6,6 +6,7 @@ from dataclasses import dataclass, fields
 from enum import StrEnum, auto
 from typing import Any, Final
 
+from barnabas.base.quantities import counted
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.diagnosis.waiting_records import KEPT_BYTES
 
@@ -137,16 +138,12 @@ class Diagnosis:
         yield from others
 
 
-def plural(count: int, noun: str) -> str:
-    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"
-
-
 def duration(ms: float) -> str:
     """Return a duration in words, rounded down."""
     for unit, unit_ms in (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000)):
         if ms >= 2 * unit_ms:
-            return plural(int(ms // unit_ms), unit)
-    return plural(max(0, int(ms // 1000)), "second")
+            return counted(int(ms // unit_ms), unit)
+    return counted(max(0, int(ms // 1000)), "second")
 
 
 def some(names: Sequence[str]) -> str:

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final
 
+from barnabas.base.quantities import counted
 from barnabas.diagnosis.case import Case
 from barnabas.diagnosis.evidence import Evidence, PartitionEvidence
 from barnabas.diagnosis.findings import (
@@ -13,7 +14,6 @@ from barnabas.diagnosis.findings import (
     Severity,
     Status,
     duration,
-    plural,
     some,
 )
 from barnabas.diagnosis.rules import (
@@ -205,7 +205,7 @@ def _is_in_order(case: Case, judgement: Judgement, partition: PartitionEvidence)
 
 def _position(case: Case, waiting: Sequence[PartitionEvidence]) -> str:
     """Return which topics the group reads and how far it is, as the predicate of a sentence."""
-    members = plural(len(case.members), "member")
+    members = counted(len(case.members), "member")
     if not case.evidence.topics:
         return f"has {members} and reads no topic"
     empty = {partition.topic for partition in case.partitions}

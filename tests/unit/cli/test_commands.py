@@ -10,9 +10,10 @@ from click.testing import CliRunner
 
 from barnabas import __version__
 from barnabas.base.errors import ErrorCode
+from barnabas.base.quantities import counted, size_text
 from barnabas.cli.main import main
-from barnabas.cli.output import Column, counted, plain_table, print_table
-from barnabas.cli.progress import Progress, size_text
+from barnabas.cli.output import Column, plain_table, print_table
+from barnabas.cli.progress import Progress
 from barnabas.cli.root import root
 from barnabas.client.errors import BrokerError
 from tools.generate import cli as reference

@@ -11,9 +11,10 @@ from typing import Any
 
 import click
 
+from barnabas.base.quantities import counted
 from barnabas.cli.group_status import check_option, exit_by
 from barnabas.cli.options import Bootstrap, Duration, GroupName, bootstrap_option, connect, output_option
-from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
+from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster

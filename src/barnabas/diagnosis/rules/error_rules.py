@@ -5,10 +5,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from barnabas.base.quantities import counted
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of
 from barnabas.diagnosis.evidence import PartitionEvidence, Refusal
-from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules.judgement import Doubt, Judgement
 
 _COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit", "ShareAcknowledge")
@@ -76,7 +77,7 @@ def lasting_errors(case: Case) -> Iterator[Judgement]:
             judgement.throttled.update(partition.key for partition in affected)
         topic = f" for {last.topic}" if last.topic else ""
         evidence = [
-            f"That happened {plural(count, 'time')} in {duration(case.since(first_ms))}, last "
+            f"That happened {counted(count, 'time')} in {duration(case.since(first_ms))}, last "
             f"{case.ago(last.last_ms)}."
         ]
         is_shared = False

@@ -8,11 +8,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from barnabas.base.quantities import counted
 from barnabas.client.groups import GroupMember
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.diagnosis.evidence import Change, PartitionEvidence, Reader
-from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules.judgement import Doubt, Judgement
 
 _LOOKS_THE_SAME: Final = "A consumer that never commits, or commits this rarely, looks the same."
@@ -280,7 +281,7 @@ class _Stall:
         return self._finding(
             Cause.STALLED,
             f"{self._who} fetches from offset {reader.offset}, and has not been sent that record yet.",
-            [f"Its fetches wait up to {reader.max_wait_ms} ms for {plural(reader.min_bytes, 'byte')}."],
+            [f"Its fetches wait up to {reader.max_wait_ms} ms for {counted(reader.min_bytes, 'byte')}."],
             next_step=f"Run `barnabas explain fetch {partition.topic} {partition.partition} {reader.offset} "
             f"--min-bytes {reader.min_bytes}`.",
         )
@@ -434,7 +435,7 @@ class _Stall:
                 return self._open_transaction(also_fits=[Cause.NOT_FETCHING])
             return self.not_fetching(None)
         holder = next((member for member in self._case.members if member.member_id == share.holder), None)
-        deliveries = f"That record was delivered {plural(share.delivery_count, 'time')}"
+        deliveries = f"That record was delivered {counted(share.delivery_count, 'time')}"
         finding = self._finding(
             Cause.REREADING if share.delivery_count >= limits.REPEATS_MIN else Cause.STALLED,
             f"{deliveries}, and member {name_of(holder)} holds it."

@@ -6,11 +6,12 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
+from barnabas.base.quantities import counted
 from barnabas.client.groups import TopicPartition
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.diagnosis.evidence import Change, PartitionEvidence, Refusal
-from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules import network_rules
 from barnabas.diagnosis.rules.judgement import Judgement
 from barnabas.diagnosis.rules.pace import pace_of, runs
@@ -147,7 +148,7 @@ def repeated_rebalances(case: Case) -> Finding | None:
             next_step = "Look in that consumer's log for why it is restarted."
     return Finding(
         cause=Cause.REBALANCING,
-        summary=f"{case.name} keeps rebalancing. Member {name_of(last)} caused {plural(count, 'rebalance')} "
+        summary=f"{case.name} keeps rebalancing. Member {name_of(last)} caused {counted(count, 'rebalance')} "
         f"in {duration(case.since(cycles[0].at_ms))}, and the last time it {_what(last)}.",
         evidence=evidence,
         next_step=next_step,
@@ -355,8 +356,8 @@ def unassigned(case: Case) -> Iterator[Finding]:
         else:
             next_step = "Check that its subscription matches a topic that its ACLs allow."
         counts = (
-            f"The group has {plural(len(case.members), 'member')} for "
-            f"{plural(len(case.partitions), 'partition')}."
+            f"The group has {counted(len(case.members), 'member')} for "
+            f"{counted(len(case.partitions), 'partition')}."
         )
         yield Finding(
             cause=Cause.UNASSIGNED,
@@ -461,7 +462,7 @@ def never_joined(case: Case) -> Iterator[Finding]:
         yield Finding(
             cause=Cause.NOT_FETCHING,
             severity=Severity.PROBLEM if keeps_asking else Severity.NOTE,
-            summary=f"Client {last.client_id} at {last.host.lstrip('/')} has asked {plural(count, 'time')} "
+            summary=f"Client {last.client_id} at {last.host.lstrip('/')} has asked {counted(count, 'time')} "
             f"for the coordinator of {case.name}, last {case.ago(last.last_ms)}, but has never joined.",
             evidence=[
                 f"Clients are told to connect to {some(addresses)}.",

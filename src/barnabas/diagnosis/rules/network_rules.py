@@ -7,11 +7,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from barnabas.base.quantities import counted
 from barnabas.client.groups import GroupMember
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.diagnosis.evidence import Change, PartitionEvidence, Reader
-from barnabas.diagnosis.findings import Cause, Finding, duration, plural
+from barnabas.diagnosis.findings import Cause, Finding, duration
 from barnabas.net.transfer import Transfer, TransferState
 
 _SETTINGS: Final = {
@@ -73,7 +74,7 @@ def silent_reader(case: Case, partition: PartitionEvidence, member: GroupMember 
 def silence(reader: Reader) -> str:
     return (
         f"The connection of {reader.client_id} is still open, but its host has not acknowledged "
-        f"{plural(reader.unanswered_retransmissions, 'retransmission')} in a row."
+        f"{counted(reader.unanswered_retransmissions, 'retransmission')} in a row."
     )
 
 
@@ -160,6 +161,6 @@ def _described(reader: Reader, transfer: Transfer) -> str:
     if (tcp := transfer.tcp) is not None:
         text += (
             f" The round trip is {tcp.round_trip_us / 1000:.1f} ms, and the connection has had "
-            f"{plural(tcp.retransmissions, 'retransmission')}."
+            f"{counted(tcp.retransmissions, 'retransmission')}."
         )
     return text

@@ -4,10 +4,11 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 
+from barnabas.base.quantities import counted
 from barnabas.client.groups import GroupMember
 from barnabas.diagnosis.case import Case, name_of
 from barnabas.diagnosis.evidence import PartitionEvidence
-from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules import commit_rules, fetch_rules, network_rules
 from barnabas.diagnosis.rules.judgement import Doubt, Judgement, joined
 from barnabas.diagnosis.rules.pace import Pace, delay_ms, pace_of, seen_commits
@@ -171,7 +172,7 @@ def _with_other_records(case: Case, finding: Finding, waiting: Sequence[Partitio
     if finding.cause is Cause.STALLED and finding.severity is Severity.PROBLEM:
         summary = (
             f"{case.name} is stuck: member {finding.client_id or finding.member} commits nothing in "
-            f"{plural(len(others) + 1, 'partition')}, where records have waited for up to "
+            f"{counted(len(others) + 1, 'partition')}, where records have waited for up to "
             f"{duration(case.waiting_ms(waiting[0]))}. Look first at {finding.topic}-{finding.partition} "
             f"offset {finding.offset}."
         )

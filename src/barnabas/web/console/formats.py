@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from barnabas.base.quantities import size_text
 from barnabas.client.shown_text import escaped, needs_escapes, outer_space_note, visible
 from barnabas.registry.editing import indented
 
@@ -23,11 +24,7 @@ def count(value: float | None) -> str:
 def size(value: float | None) -> str:
     if value is None or value < 0:
         return UNKNOWN
-    for unit in ("B", "kB", "MB", "GB"):
-        if value < 999.5:
-            return f"{value:.3g} {unit}"
-        value /= 1000
-    return f"{value:,.1f} TB"
+    return size_text(round(value))
 
 
 def duration(ms: float | None) -> str:
