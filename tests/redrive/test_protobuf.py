@@ -125,6 +125,9 @@ FOLDERS = {
     "from Windows": {
         name.upper(): text.replace(";", "; // x\r\n").encode("utf-16") for name, text in SHOP.items()
     },
+    "ISO 8859-1 in comments": {
+        name: b"// caf\xe9\n/* \xe9\n*/" + text.encode() for name, text in SHOP.items()
+    },
     "features": {
         "order.proto": """edition = "2023"; package shop;
             import "google/protobuf/go_features.proto"; import "google/protobuf/java_features.proto";
@@ -141,6 +144,17 @@ def test_folders_as_teams_have_them(tmp_path, name):
     messages = LocalMessages([folder_of(tmp_path, FOLDERS[name])])
     assert messages.find("shop.Order").decode(b"\n\3tea\x12\3\n\1a") == '{"item":"tea","note":{"text":"a"}}'
     assert not [one for one in messages.names if one.startswith(("pb.", "google."))]
+
+
+@pytest.mark.parametrize(("encoding", "line"), [("latin-1", 2), ("utf-32", 1)])
+def test_a_file_that_is_not_text_is_skipped_with_its_line(tmp_path, encoding, line):
+    text = 'syntax = "proto2";\nmessage Cafe { optional string name = 1 [default = "// café"]; }'
+    folder_of(tmp_path, SHOP | {"cafe.proto": text.encode(encoding)})
+    problem = f"cafe.proto: line {line} is not UTF-8 text; save the file as UTF-8"
+    messages = LocalMessages([tmp_path])
+    assert (messages.problems, "shop.Order" in messages.names) == ([problem], True)
+    with pytest.raises(ValueError, match=problem):
+        LocalMessages([tmp_path / "cafe.proto"])
 
 
 def test_linked_folders_are_read_once(tmp_path):

@@ -136,12 +136,27 @@ def test_an_invalid_edit_is_opened_again_and_kept_if_the_user_gives_up(kafka, to
     assert [one.value for one in kafka.records(name)[1:]] == [b'{"price":1.10,"tags":["c d"]}']
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-32", "utf-8-sig"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig"])
 def test_a_file_that_replaces_text_becomes_utf_8(kafka, topic, encoding):
     kafka.produce(name := topic(), "old")
     for option in ("", "--raw"):
         run(kafka, f"resend {name} 0 0 --value-file - {option}", text="thé".encode(encoding))
     assert [one.value for one in kafka.records(name)[1:]] == ["thé".encode(), "thé".encode(encoding)]
+
+
+def test_other_bytes_that_replace_text_are_unchanged(kafka, topic):
+    kafka.produce(name := topic(), "old")
+    run(kafka, f"resend {name} 0 0 --value-file -", text=b"th\xe9\0\r\n")
+    assert kafka.records(name)[1].value == b"th\xe9\0\r\n"
+
+
+@pytest.mark.parametrize("command", ["resend {topic} 0 0 --value-file {path}", "produce {topic} {path}"])
+def test_a_utf_32_file_is_refused_by_name(kafka, topic, tmp_path, command):
+    kafka.produce(name := topic(), "old")
+    (path := tmp_path / "new.txt").write_text("thé", "utf-32")
+    done = run(kafka, command.format(topic=name, path=path))
+    assert f"{path}: line 1: UTF-32 is not supported; save the input as UTF-8" in done.stderr
+    assert (done.exit_code, len(kafka.records(name))) == (1, 1)
 
 
 def test_keys_can_be_partitioned_as_librdkafka_does(kafka, topic, get):

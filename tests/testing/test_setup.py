@@ -332,7 +332,7 @@ def test_a_new_broker_sees_environment_variables_set_after_an_earlier_one_starte
         (b"[topic.a]", "unknown key 'topic'"),
         (b"[topics.a.b]", "topics.a has the unknown key 'b'"),
         (b"[[topics]]\nname = 'a'", "each name in topics"),
-        (b"topics.a.records = ['caf\xe9']", "not UTF-8"),
+        (b"topics.a.records = ['caf\xe9']", "line 1 is not UTF-8"),
         (b"topics.a.records = 'x'", "topics.a.records must be a list"),
         (b"topics.a.records = ['x', {value = 1}]", r"topics.a.records\[1\].value must"),
         (b"users.a.password = 1234", "users.a needs a name and a password"),

@@ -80,7 +80,7 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
     try:
         if path is not None:
             values = from_file(path, read_text_file, lambda key: key.startswith(_KEY_PREFIXES))
-            resolve_values(values, [path], os.environ, read_text_file)
+            resolve_values(values, os.environ, read_text_file)
         security = ClientSecurity.from_lookup(get, _kerberos_options(get))
     except (SettingsError, SecurityConfigError) as error:
         raise click.BadParameter(str(error)) from None

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import IO, TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -316,3 +316,9 @@ def connect(bootstrap_server: Bootstrap, timeout: float, *, hint: str = "; see -
         on_retry=on_retry,
         **client_options(),
     )
+
+
+def file_name(file: IO[bytes] | None) -> str | None:
+    """Return the path that a `click.File` parameter opened, or None for standard input or no file."""
+    name = getattr(file, "name", None)
+    return None if name == "<stdin>" else name

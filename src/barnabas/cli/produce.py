@@ -21,6 +21,7 @@ from barnabas.cli.options import (
     TopicName,
     bootstrap_option,
     connect,
+    file_name,
     output_option,
     partitioner_option,
 )
@@ -212,14 +213,16 @@ def command(
             partitioner=partitioner,
         )
         _check_partition(partition, producer.partitions)
+        source = f"{path}: " if (path := file_name(file)) else ""
+        has_lines = input_format == "json" or (input_format == "lines" and delimiter is None)
+        unit = f"{source}line" if has_lines else f"{source}record"
         if input_format == "json":
             count = None if repartition or partition is not None else producer.partitions
-            records = _records(_pieces(file, None, linger), None, count, "line", encoder, key=key)
+            records = _records(_pieces(file, None, linger), None, count, unit, encoder, key=key)
         elif input_format == "lines":
-            unit = "line" if delimiter is None else "record"
             records = _records(_pieces(file, delimiter, linger), line_format, None, unit, encoder, key=key)
         else:
-            records = _records(iter([file.read()]), LineFormat(), None, "record", encoder, key=key)
+            records = _records(iter([file.read()]), LineFormat(), None, unit, encoder, key=key)
         try:
             _produce(producer, records, partition, fixed_headers, progress)
         finally:
@@ -305,7 +308,7 @@ def _records(
     Args:
         line_format: None for JSON lines.
         partitions: the topic's partition count; None ignores the partitions that the input names.
-        unit: what an error message calls a piece.
+        unit: what an error message calls a piece, after the name of its file.
         key: the key of every record, or None to take keys from the input.
     """
     warn = warn_once()

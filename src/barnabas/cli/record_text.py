@@ -190,7 +190,7 @@ def record_from_json(
         InputError: not such a line.
     """
     try:
-        text = line.decode().removeprefix("\ufeff")
+        text = line.decode()
         document = json.loads(text)
         if not isinstance(document, dict) or "value" not in document:
             hint = _ONE_PER_LINE if isinstance(document, list) else _WHOLE_LINES

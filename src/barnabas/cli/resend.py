@@ -2,24 +2,25 @@
 
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 import click
 
-from barnabas.base.text import decode_text
+from barnabas.base.text import NotTextError, decode_text
 from barnabas.cli.options import (
     Bootstrap,
     KeyValue,
     TopicName,
     bootstrap_option,
     connect,
+    file_name,
     letter_options,
     output_option,
 )
 from barnabas.cli.output import print_json, print_line, print_warnings, warn_once
-from barnabas.cli.record_text import RECORD_BYTES_MAX
+from barnabas.cli.record_text import RECORD_BYTES_MAX, InputError
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
     MapEntries,
@@ -28,6 +29,7 @@ from barnabas.cli.schema_options import (
     registry_client,
     registry_options,
 )
+from barnabas.cli.utf8_input import Utf8Input
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.record_json import record_document
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
 
 _NUMBER = click.IntRange(0, 2**63 - 1)
+_EXACT = "--raw keeps every byte"
 _ERROR_LINE = "# Correct this, or quit without saving (lines count from the next): "
 
 
@@ -143,7 +146,7 @@ def command(
     style = Style(map_entries=map_entries, warn=warn_once())
     for name, new in given.items():
         if new is not None or (edit and name == "value"):
-            with _changing(name):
+            with _changing(name, value_file if name == "value" else None):
                 old = _editable(parts[name], messages.get(name), find, style, raw=raw)
                 parts[name] = _changed(old, new, raw=raw)
     dropped = {*removed, *(name for name, _ in headers)}
@@ -172,9 +175,14 @@ def _letter(cluster: Cluster, record: ConsumedRecord, **options: Any) -> Item:
 
 
 @contextmanager
-def _changing(name: str) -> Iterator[None]:
+def _changing(name: str, file: IO[bytes] | None) -> Iterator[None]:
+    source = file_name(file) or f"the {name}"
     try:
         yield
+    except NotTextError as error:
+        raise CommandFailed(f"cannot read {source}: {error}") from None
+    except InputError as error:
+        raise CommandFailed(f"cannot read {source}: line 1: {error}") from None
     except (DataError, UnicodeError) as error:
         raise CommandFailed(f"cannot change the {name}: {error}") from None
 
@@ -201,11 +209,12 @@ def _changed(old: editing.Editable, new: bytes | None, *, raw: bool) -> bytes | 
         return _run_editor(old if raw else editing.for_editor(old))
     if old.form == "json":
         return old.edited(decode_text(new))
-    with suppress(UnicodeDecodeError):
-        if old.form == "text" and not raw and (text := decode_text(new).encode()) != new and 0 not in text:
-            print_warnings(["converting the text to UTF-8 without a byte order mark; --raw keeps every byte"])
-            return text
-    return new
+    if old.form != "text" or raw:
+        return new
+    converted = Utf8Input(_EXACT).convert(new, final=True)
+    if converted != new:
+        print_warnings([f"converting the text to UTF-8 without a byte order mark; {_EXACT}"])
+    return converted
 
 
 def _editable(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import click
 
-from barnabas.base.text import decode_text
+from barnabas.base.text import NotTextError, decode_text
 from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord
 from barnabas.cli.root import CommandFailed
@@ -342,6 +342,8 @@ class Encoder:
                 try:
                     named = {"message": name} if (name := getattr(record, f"{part}_message")) else {}
                     encoded: dict[str, Any] = {part: encode(decode_text(data), **named)}
+                except NotTextError as error:
+                    raise InputError(f"cannot read the {part}: its {error}") from None
                 except ValueError as error:
                     raise InputError(f"the {part} does not fit its schema: {error}") from None
                 record = replace(record, **encoded)

@@ -6,8 +6,8 @@ from typing import BinaryIO
 
 import click
 
-from barnabas.base.text import decode_text
-from barnabas.cli.options import Bootstrap, bootstrap_option, connect, output_option
+from barnabas.base.text import NotTextError, decode_text
+from barnabas.cli.options import Bootstrap, bootstrap_option, connect, file_name, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.client import security
@@ -110,8 +110,11 @@ def _password(file: BinaryIO | None) -> str:
     if file is None and sys.stdin.isatty():
         return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     content = (file or sys.stdin.buffer).read(_TEXT_BYTES_MAX + 1)
-    password = decode_text(content, "replace").rstrip("\r\n")
-    if not password or len(content) > _TEXT_BYTES_MAX or set(password) & set("\0\r\n\ufffd"):
+    try:
+        password = decode_text(content).rstrip("\r\n") if len(content) <= _TEXT_BYTES_MAX else ""
+    except NotTextError as error:
+        raise click.UsageError(f"cannot read {file_name(file) or 'the password'}: {error}") from None
+    if not password or set(password) & set("\r\n\ufffd"):
         raise click.UsageError(f"the password must be one line of UTF-8, 1 to {_TEXT_BYTES_MAX} bytes long")
     if password != password.strip():
         print_warning("the spaces around the password are part of it")

@@ -7,7 +7,7 @@ is kept with a warning, so that the same command line still opens the same data.
 import logging
 import os
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -28,7 +28,6 @@ from barnabas.config.sources import (
     SettingsError,
     SettingSource,
     Values,
-    as_latin_1,
     from_file,
     read_text_file,
     texts_of,
@@ -40,17 +39,14 @@ _DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
 _CONTAINER: Final = "CONTAINER"
 
 
-def resolve_values(
-    values: Values, files: Collection[str], environ: Mapping[str, str], read_text: ReadText
-) -> frozenset[str]:
-    """Decode file values and resolve provider references in place; return the keys that providers changed."""
+def resolve_values(values: Values, environ: Mapping[str, str], read_text: ReadText) -> frozenset[str]:
+    """Resolve provider references in place; return the keys that providers changed."""
     texts, provided = texts_of(values), set()
-    for name, (raw, source) in values.items():
-        text = as_latin_1(raw) if source.text in files else raw
-        if (text == raw and "${" not in raw) or broker_definition(name) is None:
+    for name, (text, source) in values.items():
+        if "${" not in text or broker_definition(name) is None:
             continue
-        if name in _DIRECTORY_KEYS and _are_formatted(raw):
-            _log.warning("%s: using %s literally, because that directory holds data", name, raw)
+        if names_formatted_directories(name, text):
+            _log.warning("%s: using %s literally, because that directory holds data", name, text)
             continue
         try:
             resolved = resolve(text, texts, environ, read_text)
@@ -62,6 +58,11 @@ def resolve_values(
         elif re.search(REFERENCE, text):
             _log.warning("%s is taken literally: config.providers does not declare its provider", name)
     return frozenset(provided)
+
+
+def names_formatted_directories(name: str, text: str) -> bool:
+    """Return whether a setting, taken literally, lists directories that hold data."""
+    return name in _DIRECTORY_KEYS and _are_formatted(text)
 
 
 def set_data_dir(values: Values, path: str, source: SettingSource) -> str | None:

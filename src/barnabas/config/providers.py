@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from barnabas.config.sources import ReadText, SettingsError, as_latin_1, from_file, read_file
+from barnabas.config.sources import ReadText, SettingsError, from_file, read_file
 
 _PACKAGE: Final = "org.apache.kafka.common.config.provider."
 _PARAMETERS: Final = {
@@ -62,7 +62,7 @@ def resolve(text: str, texts: Mapping[str, str], environ: Mapping[str, str], rea
         found = from_file(_allowed(path, limit), read_text, used=(key,))
         if key not in found:
             raise SettingsError(f"{path} does not set {key}")
-        return as_latin_1(found[key][0])
+        return found[key][0]
 
     return re.sub(REFERENCE, look_up, text)
 

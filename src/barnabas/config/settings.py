@@ -350,7 +350,10 @@ def load_settings(
     environment = Environment(environ, read_text)
     if environment.is_image:
         files = image.settings_files(files, environment.mounted_config_dir(), read_text)
-    from_files = [from_file(path, read_text, is_meant_as_key) for path in files]
+    from_files = [
+        from_file(path, read_text, is_meant_as_key, is_literal=derived.names_formatted_directories)
+        for path in files
+    ]
     overridden = from_overrides(overrides)
     stronger = [*environment.layers(), overridden]
     for source in (*from_files, *stronger):
@@ -362,7 +365,7 @@ def load_settings(
         data_dir = (image.data_dir(data_dir[0], read_text), BUILT_IN)
     if data_dir is not None:
         values.pop("log.dirs", None)
-    provided = derived.resolve_values(values, files, environ, read_text)
+    provided = derived.resolve_values(values, environ, read_text)
     directory = None if data_dir is None else derived.set_data_dir(values, *data_dir)
     try:
         _set_listeners(values, listen, container, environment)

@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, NamedTuple
 
-from barnabas.base.text import decode_text
+from barnabas.base.text import ALL_BUT_NUL, NotTextError, checked_text, decode_escaped
 from barnabas.config.definitions import broker_definition
 from barnabas.config.java_properties import numbered_properties
 
@@ -42,23 +42,22 @@ def texts_of(values: Values) -> dict[str, str]:
 
 
 def read_text_file(path: str) -> str:
-    """Read a UTF-8 or UTF-16 file. Bytes that are not UTF-8 become surrogate escapes; see `as_latin_1`."""
+    """Read a UTF-8 or UTF-16 file. Bytes that are not UTF-8 become surrogate escapes."""
     with open(path, "rb") as file:
         content = file.read(FILE_BYTES_MAX + 1)
     if len(content) > FILE_BYTES_MAX:
         raise ValueError(f"larger than {FILE_BYTES_MAX} bytes")
-    return decode_text(content, "surrogateescape")
+    return decode_escaped(content)
 
 
-def as_latin_1(text: str) -> str:
-    """Decode the bytes that were not UTF-8 as ISO 8859-1, the encoding Java assumes for properties."""
-    return re.sub("[\udc80-\udcff]", lambda byte: chr(ord(byte[0]) & 0xFF), text)
+def read_file(path: str, read_text: ReadText, exempt: str | None = None) -> str:
+    """Return a file's text, or raise SettingsError.
 
-
-def read_file(path: str, read_text: ReadText) -> str:
-    """Return a file's text, or raise SettingsError."""
+    Args:
+        exempt: the parts that need not be text, as for `checked_text`.
+    """
     try:
-        return read_text(path)
+        return checked_text(read_text(path), exempt)
     except OSError as error:
         raise SettingsError(f"cannot read {path}: {error.strerror or error}") from None
     except ValueError as error:
@@ -66,7 +65,11 @@ def read_file(path: str, read_text: ReadText) -> str:
 
 
 def from_file(
-    path: str, read_text: ReadText, is_key: Callable[[str], bool] | None = None, used: Collection[str] = ()
+    path: str,
+    read_text: ReadText,
+    is_key: Callable[[str], bool] | None = None,
+    used: Collection[str] = (),
+    is_literal: Callable[[str, str], bool] | None = None,
 ) -> Values:
     """Return what a properties file sets, or raise SettingsError.
 
@@ -74,19 +77,17 @@ def from_file(
         is_key: recognizes config keys. With it, a key that may be part of a secret is renamed to
             "line N of PATH", so that all names are safe to print.
         used: other keys than Kafka's whose values become settings.
+        is_literal: whether a key's value is used as it is, although its bytes are not UTF-8.
     """
-    content = read_file(path, read_text)
-    if "\0" in content or content.startswith(("{", "<?xml")):
-        raise SettingsError(f"{path} is not a properties file; save it as KEY=VALUE lines in UTF-8")
+    content = read_file(path, read_text, ALL_BUT_NUL)
     try:
-        # Concatenated files leave byte order marks at line starts, and web pages leave no-break spaces.
-        content = re.sub("(?<![^\r\n])[\ufeff\u200b\xa0 \t]+", "", content)
         entries = list(numbered_properties(content))
     except ValueError as error:
         raise SettingsError(f"{path}: {error}") from None
     found = {name for _, name, _ in entries}
-    if found & {"export", "-"}:
-        raise SettingsError(f"{path} looks like a shell or YAML file; a properties file has KEY=VALUE lines")
+    # Java's syntax accepts any text, so a file in another format would only lose its security settings.
+    if found & {"export", "-"} or content.startswith(("{", "<?xml")):
+        raise SettingsError(f"{path} looks like a shell, YAML, JSON or XML file; write KEY=VALUE lines")
     # Checked first, or the lines of a private key would be reported as unknown keys.
     if "-----END" in found:
         raise SettingsError(f"{path}: every line of a PEM value but the last must end with a backslash")
@@ -94,6 +95,10 @@ def from_file(
     values, follows_secret = {}, False
     for (line, name, text), (_, _, java_text) in zip(entries, as_in_java, strict=True):
         name = name.strip()
+        if re.search("[\udc80-\udcff]", name + text) and not (is_literal and is_literal(name, text)):
+            raise SettingsError(f"cannot read {path}: {NotTextError(line)}, or use \\uXXXX escapes")
+        if re.search("[\ufeff\u200b]", name):
+            raise SettingsError(f"{path}: line {line} has a byte order mark or a zero-width space; delete it")
         if is_key is not None:
             # A line break can separate a secret from its key, so such a line is known only by its number.
             is_stray = not is_key(name) and (
@@ -104,7 +109,7 @@ def from_file(
                 name = f"line {line} of {path}"
             elif not follows_secret and is_key(name) and re.search(rf"\.({_SECRET_KEY})\s*=", text):
                 raise SettingsError(f"{path}: line {line}: the value of {name} runs into the next setting")
-        if as_latin_1(text) != java_text and (name in used or _affects_logins(name)):
+        if text != java_text and (name in used or _affects_logins(name)):
             _log.warning(
                 "%s: line %d: Apache Kafka would misread the non-ASCII text of %s; use \\uXXXX escapes",
                 path,

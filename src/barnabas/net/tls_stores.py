@@ -8,7 +8,7 @@ import re
 from ssl import DER_cert_to_PEM_cert
 from typing import TYPE_CHECKING, NamedTuple
 
-from barnabas.base.text import decode_text
+from barnabas.base.text import NotTextError, checked_text, decode_escaped
 from barnabas.net.tls_config import StoreConfig, TlsConfigError
 from barnabas.system.extras import install_hint
 
@@ -72,10 +72,13 @@ def _pem_text(store: StoreConfig) -> str:
     if store.key is not None or store.certificates is not None:
         raise TlsConfigError(f"{store.prefix}.location and inline PEM are both set: set one of them")
     data = _read(store, store.location)
-    text = decode_text(data, "replace")
-    if data.startswith((*_JKS_MAGICS, _ASN1_SEQUENCE)) and "-----BEGIN " not in text:
+    if data.startswith((*_JKS_MAGICS, _ASN1_SEQUENCE)) and b"-----BEGIN " not in data:
         raise TlsConfigError(f"{store.location} is not a PEM file: set {store.prefix}.type to what it is")
-    return text
+    try:
+        text = decode_escaped(data)
+        return text if "-----BEGIN " in text else checked_text(text)  # any bytes may surround PEM blocks
+    except NotTextError as error:
+        raise TlsConfigError(f"cannot read {store.location}: {error}") from None
 
 
 def _rewrap_pem(text: str, store: StoreConfig) -> str:

@@ -14,8 +14,6 @@ _TOO_DEEP = f"JSON is nested more than {NESTING_MAX} levels deep"
 
 def load(text: str | bytes) -> Any:
     """Parse JSON; raise ValueError if it is invalid or exceeds NESTING_MAX or ITEMS_MAX."""
-    if isinstance(text, str):
-        text = text.removeprefix("\ufeff")
     try:
         document = json.loads(text, parse_float=_finite, parse_constant=_finite)
     except RecursionError:
@@ -50,4 +48,4 @@ def without_comments(text: str) -> str:
 
 def compact(text: str) -> str:
     """Remove the whitespace of valid JSON. Parsing and writing it again would round its numbers."""
-    return "".join(_STRING_OR_WORD.findall(text.removeprefix("\ufeff")))
+    return "".join(_STRING_OR_WORD.findall(text))

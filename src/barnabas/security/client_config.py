@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote_plus, urlencode
 
-from barnabas.base.text import decode_text
+from barnabas.base.text import NotTextError, decode_text
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.net.tls_config import StoreConfig, TlsConfig, TlsConfigError
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
@@ -184,6 +184,8 @@ def _token_source(get: Lookup, options: Mapping[str, str]) -> Callable[[], str]:
             return str(json.loads(read_document(url, form, headers, tls))["access_token"])
         except OSError as error:
             raise AuthenticationError(f"cannot read {_TOKEN_URL}: {error}") from None
+        except NotTextError as error:
+            raise AuthenticationError(f"cannot read {url}: {error}") from None
         except (ValueError, LookupError, TypeError):
             raise AuthenticationError(f"{_TOKEN_URL} returned no access token") from None
 

@@ -9,9 +9,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from barnabas.base.text import C_COMMENTS
 from barnabas.config.definitions import BROKER
 from barnabas.config.java_options import expand_properties
-from barnabas.config.sources import SettingsError, as_latin_1, read_file, read_text_file
+from barnabas.config.sources import SettingsError, read_file, read_text_file
 from barnabas.security.errors import SecurityConfigError
 from barnabas.system.file_calls import path_of_url
 
@@ -82,7 +83,7 @@ def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, li
     try:
         path = expand_properties(location, properties)
         path = path_of_url(path) if path.startswith("file:") else path
-        return parse_jaas_file(as_latin_1(read_file(path, read_text_file)), path, properties)
+        return parse_jaas_file(read_file(path, read_text_file, C_COMMENTS), path, properties)
     except KeyError as error:
         raise SecurityConfigError(f"{JAAS_FILE}: no -D option in KAFKA_OPTS sets {error}") from None
     except SettingsError as error:

@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import cache
 from typing import IO, Final
 
+from barnabas.base.text import ALL_BUT_NUL, NotTextError, checked_text, decode_escaped
 from barnabas.security.errors import SecurityConfigError
 from barnabas.system.memory_file import path_of, unnamed_file
 
@@ -71,13 +72,21 @@ def _of_properties(properties: Mapping[str, str]) -> bytes:
     return "\n".join(lines).encode()
 
 
-def _without_indentation(path: str) -> str:
-    """Return `path`, or a copy if its first section is indented, which makes the library skip it."""
+def _text(path: str, content: bytes) -> str:
+    try:
+        return checked_text(decode_escaped(content), ALL_BUT_NUL)  # the library takes names as bytes
+    except NotTextError as error:
+        raise SecurityConfigError(f"cannot read {path}: {error}") from None
+
+
+def _readable_by_library(path: str) -> str:
+    """Return `path`, or a copy if the library would skip a section: after a byte order mark, or indented."""
     content = _read(path)
-    first = re.search(rb"(?m)^([ \t]*)\[", content)
-    if first is None or not first[1]:
-        return path
-    return path_of(_in_memory(re.sub(rb"(?m)^[ \t]+", b"", content)))
+    readable = _text(path, content).encode("utf-8", "surrogateescape")
+    first = re.search(rb"(?m)^([ \t]*)\[", readable)
+    if first is not None and first[1]:
+        readable = re.sub(rb"(?m)^[ \t]+", b"", readable)
+    return path if readable == content else path_of(_in_memory(readable))
 
 
 def apply_java_view(properties: Mapping[str, str], *, limits_requests: bool = False) -> None:
@@ -87,7 +96,7 @@ def apply_java_view(properties: Mapping[str, str], *, limits_requests: bool = Fa
         limits_requests: give up on a silent KDC, unless krb5.conf has its own `request_timeout`.
     """
     try:
-        paths = [_without_indentation(path) for path in _paths()]
+        paths = [_readable_by_library(path) for path in _paths()]
         if first := _of_properties(properties):
             paths.insert(0, path_of(_in_memory(first)))
         if limits_requests:
@@ -101,7 +110,7 @@ def apply_java_view(properties: Mapping[str, str], *, limits_requests: bool = Fa
 def _domain_realms() -> Iterator[tuple[str, str]]:
     for path in _paths():
         section = ""
-        for line in map(str.strip, _read(path).decode(errors="replace").splitlines()):
+        for line in map(str.strip, _text(path, _read(path)).splitlines()):
             if line.startswith("["):
                 section = line
             elif section == "[domain_realm]" and (found := re.fullmatch(r"([\w.-]+)\s*=\s*(\S+)", line)):

@@ -141,7 +141,10 @@ class Schemas:
 
 def _schema(given: object) -> Schema:
     if isinstance(given, os.PathLike):
-        return read_schema(Path(given))
+        try:
+            return read_schema(Path(given))
+        except ValueError as error:
+            raise ValueError(f"cannot read {given}: {error}") from None
     if not isinstance(given, str | Mapping):
         arguments.wrong_type("schema", "text, a dict or a Path", given)
     text = given if isinstance(given, str) else json.dumps(dict(given))

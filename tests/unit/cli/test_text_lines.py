@@ -16,7 +16,7 @@ def split(data, size):
     return [line for chunk in [*chunks, b""] for line in reader.feed(chunk)]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
 def test_text_with_a_bom_becomes_the_same_utf_8_lines_for_any_encoding_and_line_ending(encoding, ending):
     lines = ["上:🍵", "", " thé\u2028 "]
@@ -27,10 +27,34 @@ def test_text_with_a_bom_becomes_the_same_utf_8_lines_for_any_encoding_and_line_
 
 
 @pytest.mark.parametrize(
-    "data", [b"\xff\xfe\x00\x01\n", b"\xff\xfea\n", b"\0\r\na\r\n", b"th\xe9\n", b"a\rb\n"]
+    "data", [b"\0\r\na\r\n", b"th\xe9\n", b"a\rb\n", b"\xff\n\xff\xfea\n", b"\xef\xbb\n\xc3\n\xed\xa0\x80\n"]
 )
-def test_binary_data_is_split_at_newlines_and_otherwise_unchanged(data):
-    assert split(data, 1) == split(data, 100) == data.split(b"\n")[:-1]
+def test_lines_that_are_not_utf_8_are_split_at_newlines_and_otherwise_unchanged(data):
+    for size in range(1, len(data) + 1):
+        assert split(data, size) == data.split(b"\n")[:-1]
+
+
+@pytest.mark.parametrize(
+    ("data", "problem"),
+    [
+        ("\ufeffa\n".encode("utf-32-le"), "UTF-32 is not supported"),
+        ("\ufeffa\n".encode("utf-32-be"), "UTF-32 is not supported"),
+        (b"\xff\xfe\x00\x01\n", "invalid UTF-16"),
+        (b"\xff\xfe\x80\xdca\0\n\0", "invalid UTF-16"),
+        (b"\xfe\xff\xd8\0\0a\0\n", "invalid UTF-16"),
+    ],
+)
+def test_utf_32_and_corrupt_utf_16_are_refused(data, problem):
+    for size in range(1, len(data) + 1):
+        with pytest.raises(InputError, match=f"{problem}.*save the input as UTF-8; --delimiter"):
+            split(data, size)
+
+
+@pytest.mark.parametrize("line", [b"", b"a"])
+def test_a_first_line_shorter_than_a_byte_order_mark_does_not_wait_for_more_input(line):
+    reader = TextLines(lambda _: None)
+    assert list(reader.feed(line + b"\n")) == [line]
+    assert list(reader.feed(b"\xff\xfe\n")) == [b"\xff\xfe"]
 
 
 @pytest.mark.extended

@@ -171,7 +171,7 @@ def test_bound_listeners_are_derived_from_listeners_advertised_listeners_and_the
     assert ",".join(map(str, settings.listeners)) == bound
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
 def test_a_properties_file_loads_in_common_encodings_and_line_endings(tmp_path, caplog, encoding, newline):
     (tmp_path / "f").write_text("# ü\nbroker.rack : Zü\\\n  rich\\:1 \n", encoding, newline=newline)

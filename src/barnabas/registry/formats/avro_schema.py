@@ -197,7 +197,7 @@ def outline(text: str) -> str:
         if isinstance(name := node.get("name"), str):
             found.add(f"{name.rpartition('.')[2]} {node.get('doc')}")
 
-    json.loads(json_text.without_comments(text).removeprefix("\ufeff"), object_hook=collect)
+    json.loads(json_text.without_comments(text), object_hook=collect)
     return "\n".join(sorted(found))
 
 

@@ -125,7 +125,7 @@ class JsonSchema(Parsed):
 
 
 def outline(text: str) -> str:
-    return json_text.dump(json.loads(text.removeprefix("\ufeff")), sort=True)
+    return json_text.dump(json.loads(text), sort=True)
 
 
 def _draft(document: Any) -> Any:

@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from barnabas.base.text import decode_text
+from barnabas.base.text import C_COMMENTS, NotTextError, checked_text, decode_escaped
 from barnabas.registry.formats import protoc
 from barnabas.registry.formats.protobuf_source import declared_names, imports_of
 from barnabas.registry.formats.protobuf_text import quoted
@@ -46,6 +46,8 @@ class _File(NamedTuple):
     text: str
     declared: frozenset[str]
     imports: list[str]
+    error: str | None
+    """Why the file is not text. It is then skipped, like one that does not compile."""
 
 
 @dataclass(slots=True)
@@ -105,8 +107,14 @@ class Sources:
 
     def _file(self, path: Path) -> _File:
         if path not in self._files:
-            text = re.sub(r"\r\n?", "\n", decode_text(self._read(path), "replace"))
-            self._files[path] = _File(path, text, declared_names(text), imports_of(text))
+            text, error = "", None
+            try:
+                text = decode_escaped(self._read(path))
+                checked_text(text, C_COMMENTS)
+            except NotTextError as not_text:
+                error = f"{self._shown(path).as_posix()}: {not_text}"
+            text = re.sub(r"\r\n?", "\n", text).encode(errors="replace").decode()
+            self._files[path] = _File(path, text, declared_names(text), imports_of(text), error)
         return self._files[path]
 
     def _places(self, importer: Path, name: str) -> Iterator[Path]:
@@ -159,6 +167,11 @@ class Sources:
         """Yield each group's descriptors, and for each import name the file as the user knows it."""
         pending = self._groups()
         for group in pending:
+            for name, file in list(group.files.items()):
+                if file.error and name in group.files:
+                    self._skip(group, name, file.error)
+            if not group.files:
+                continue
             shown = {name: self._shown(one.path).as_posix() for name, one in group.files.items()}
             main = 'syntax = "proto3";' + "".join(f"import {quoted(name)};" for name in shown)
             try:
@@ -170,8 +183,7 @@ class Sources:
                 if blamed is None or len(set(self.skipped.values())) == _BROKEN_MAX:
                     raise ValueError(reason) from None
                 self._skip(group, blamed[1], reason)
-                if group.files:
-                    pending.append(group)
+                pending.append(group)
             else:
                 yield files[:-1], shown
 

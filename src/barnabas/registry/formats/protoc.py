@@ -120,6 +120,7 @@ def _compile(text: str, imports: Mapping[str, str]) -> Compiled:
     tried: dict[str, str] = {}
     reason = ""
     for leniency in Leniency:
+        # A schema is stored as it was registered, so it may start with a byte order mark.
         sources = {
             name: Source(
                 one.removeprefix("\ufeff"), leniency, _defined_names().keys() | imports, _defined_names()
