@@ -32,6 +32,11 @@ class Utf8Input:
         self._start = (self._start + chunk[:4])[:4]
         if self._start in (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE):
             raise InputError(f"UTF-32 is not supported; {self._cure}")
+        if self._decoder.encoding is None:  # the decoder needs three bytes to know the encoding
+            return self._decode(chunk[:3], final=False) + self._decode(chunk[3:], final=final)
+        return self._decode(chunk, final=final)
+
+    def _decode(self, chunk: bytes, *, final: bool) -> bytes:
         if self._decoder.encoding is webencodings.UTF8:
             return chunk  # decoding and encoding would return the same bytes
         try:

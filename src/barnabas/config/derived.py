@@ -45,7 +45,7 @@ def resolve_values(values: Values, environ: Mapping[str, str], read_text: ReadTe
     for name, (text, source) in values.items():
         if "${" not in text or broker_definition(name) is None:
             continue
-        if names_formatted_directories(name, text):
+        if holds_data(name, text):
             _log.warning("%s: using %s literally, because that directory holds data", name, text)
             continue
         try:
@@ -60,7 +60,7 @@ def resolve_values(values: Values, environ: Mapping[str, str], read_text: ReadTe
     return frozenset(provided)
 
 
-def names_formatted_directories(name: str, text: str) -> bool:
+def holds_data(name: str, text: str) -> bool:
     """Return whether a setting, taken literally, lists directories that hold data."""
     return name in _DIRECTORY_KEYS and _are_formatted(text)
 

@@ -350,10 +350,7 @@ def load_settings(
     environment = Environment(environ, read_text)
     if environment.is_image:
         files = image.settings_files(files, environment.mounted_config_dir(), read_text)
-    from_files = [
-        from_file(path, read_text, is_meant_as_key, is_literal=derived.names_formatted_directories)
-        for path in files
-    ]
+    from_files = [from_file(one, read_text, is_meant_as_key, is_literal=derived.holds_data) for one in files]
     overridden = from_overrides(overrides)
     stronger = [*environment.layers(), overridden]
     for source in (*from_files, *stronger):
