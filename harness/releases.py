@@ -7,21 +7,23 @@ import tarfile
 
 from harness import toolchain
 
+PREVIOUS_RELEASE = "ad984356"
+"""The commit of 0.14.0."""
 
-def release_program(commit, folder):
-    """Unpack a release below `folder`, and return its `barnabas` command."""
-    archive = ["git", "archive", commit, "src/barnabas"]
+
+def release_files(commit, folder, *paths):
+    """Unpack these paths of a release below `folder`, and return the root of that partial checkout."""
+    archive = ["git", "archive", commit, *paths]
     done = subprocess.run(archive, cwd=toolchain.TESTS.parent, capture_output=True, check=False)
     if done.returncode:
         toolchain.unavailable(f"this checkout lacks the commit {commit}")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         files.extractall(folder / commit)
-    return [
-        "env",
-        f"PYTHONPATH={folder / commit / 'src'}",
-        "BARNABAS_PURE=1",
-        sys.executable,
-        "-m",
-        "barnabas",
-    ]
+    return folder / commit
+
+
+def release_program(commit, folder):
+    """Unpack a release below `folder`, and return its `barnabas` command."""
+    source = release_files(commit, folder, "src/barnabas") / "src"
+    return ["env", f"PYTHONPATH={source}", "BARNABAS_PURE=1", sys.executable, "-m", "barnabas"]

@@ -1,6 +1,7 @@
 """Records histories of the collection for the tests of the verdicts: `python -m tests.bugs.record`.
 
-The histories of `CASES` stay as 0.6.0 recorded them, without keys, as a test library of that release does.
+The histories of `CASES` are not recorded again. They have no keys, like the history of a run with more
+records than the recorder itemises, so they test the verdicts that rest on counts.
 """
 
 import gzip

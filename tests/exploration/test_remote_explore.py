@@ -113,7 +113,7 @@ def billing(count, refused=None):
         events += [
             Event(kind="seeded", topic="orders", offset=offset, count=1, records=records),
             Event(kind="delivered", topic="orders", offset=offset, end=offset + 1, count=1),
-            *([Event(kind="fault", detail="Produce")] if offset == refused else []),
+            *([Event(kind="fault", api="Produce")] if offset == refused else []),
             Event(
                 kind="refused" if offset == refused else "stored",
                 topic="invoices", offset=-1, count=1, records=records,

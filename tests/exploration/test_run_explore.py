@@ -7,16 +7,19 @@ from pathlib import Path
 
 import pytest
 
-import barnabas
+from barnabas import __version__
 from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.shared_trial import VARIABLE, SharedTrial
 from barnabas.exploration.running.trial import Trial
-from barnabas.testing import KafkaBroker
+from barnabas.testing import KafkaBroker, StartupError
 from barnabas.testing.processes import wait_while
-from harness.releases import release_program
+from harness.releases import PREVIOUS_RELEASE, release_program
 from harness.wire import Wire
 from tests.support.user_commands import run
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+BARNABAS = (sys.executable, "-m", "barnabas")
 
 REQUESTS = "--explore -v --explore-kinds requests"
 
@@ -105,7 +108,7 @@ def test_the_fault_option_applies_to_a_broker_that_the_command_starts_through_te
 # Two tests share a broker. The first is correct and restarts it; the second can store a record twice.
 ACROSS_A_RESTART = """
 import confluent_kafka as ck
-from barnabas.testing import KafkaBroker
+from barnabas.testing import KafkaBroker, StartupError
 
 def send(topic, is_idempotent):
     producer = ck.Producer(kafka.confluent_config | {"enable.idempotence": is_idempotent})
@@ -164,7 +167,7 @@ def test_a_fault_is_blamed_for_a_hang_in_a_python_test_with_a_broker_of_its_own(
     assert (done.returncode, "drop_request:Produce: BROKE IT" in done.stdout) == (1, True), done.stdout
 
 
-IN_PYTHON = "from barnabas.testing import KafkaBroker\n"
+IN_PYTHON = "from barnabas.testing import KafkaBroker, StartupError\n"
 
 
 @pytest.mark.repeats(cases=1)
@@ -362,22 +365,44 @@ def test_a_replay_observes_with_a_command_and_prints_its_verdict(tmp_path, fault
     assert (done.returncode, text in done.stdout) == (code, True), done.stdout
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("host", "guest", "fault", "is_hit"),
-    [
-        ("", "4ddc44d9", "hold_output:0.1,topic=orders,from_record=1", False),
-        ("", "4ddc44d9", "hold_output:0.1,topic=orders", True),
-        ("", "13dea403", "hold_output:0.1,topic=orders,from_record=1", True),
-        ("", "13dea403", "poison_progress,topic=orders", False),
-        ("13dea403", "", "hold_output:0.1,topic=orders,from_record=1", True),
-    ],
-)
-def test_a_test_broker_of_another_release_gets_only_the_faults_that_it_knows(
-    tmp_path, host, guest, fault, is_hit
-):
-    own = ["env", f"PYTHONPATH={Path(barnabas.__file__).parents[1]}", sys.executable, "-m", "barnabas"]
-    outer, inner = (release_program(commit, tmp_path) if commit else own for commit in (host, guest))
-    program = STARTS_ITS_OWN.replace('["barnabas", "test-server"]', repr([*inner, "test-server"]))
-    done = run(*outer, "run", "--fault", fault, "--", sys.executable, "-c", program, "fixed", cwd=tmp_path)
-    assert (done.returncode, "no request met the fault" not in done.stdout) == (0, is_hit), done.stdout
+def run_with_guest(directory, options, *, host=BARNABAS, guest=BARNABAS):
+    """Run a command that starts its own broker with `guest`, under the `barnabas run` of `host`."""
+    program = STARTS_ITS_OWN.replace('["barnabas", "test-server"]', repr([*guest, "test-server"]))
+    return run(*host, "run", *options.split(), "--", sys.executable, "-c", program, "fixed", cwd=directory)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("options", ["--explore", "--fault drop_response:Produce"])
+def test_exploration_refuses_a_test_broker_of_the_previous_release(tmp_path, options):
+    done = run_with_guest(tmp_path, options, guest=release_program(PREVIOUS_RELEASE, tmp_path))
+    message = f"is version {__version__}, but its command started a test broker of version 0.14.0 or earlier"
+    assert (done.returncode, message in done.stdout) == (1, True), done.stdout
+    assert "Traceback" not in done.stdout
+
+
+@pytest.mark.extended
+def test_a_test_broker_of_this_version_gets_the_fault(tmp_path):
+    done = run_with_guest(tmp_path, "--fault drop_response:Produce")
+    assert (done.returncode, "no request met the fault" in done.stdout) == (0, False), done.stdout
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("older", ["host", "guest"])
+def test_a_run_without_faults_accepts_a_test_broker_of_another_version(tmp_path, older):
+    done = run_with_guest(tmp_path, "--report", **{older: release_program(PREVIOUS_RELEASE, tmp_path)})
+    assert (done.returncode, "first line" in done.stdout) == (0, True), done.stdout
+
+
+@pytest.mark.parametrize(("stated", "shown"), [("9.0.0", "9.0.0"), (None, "0.14.0 or earlier")])
+def test_a_test_broker_refuses_to_be_explored_by_another_version(tmp_path, monkeypatch, stated, shown):
+    trial = SharedTrial.create(tmp_path, None, wants_histories=True, expectation=Expectation())
+    if stated:
+        (tmp_path / "version").write_text(stated)
+    else:
+        (tmp_path / "version").unlink()
+    monkeypatch.setenv(VARIABLE, str(tmp_path))
+    broker = KafkaBroker()
+    with pytest.raises(StartupError, match=f"`barnabas run` is version {shown}, but .* {__version__}"):
+        broker.start()
+    assert not any(node.is_running for node in broker.hooks.nodes)
+    assert trial.collect() == (False, {})

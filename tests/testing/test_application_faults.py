@@ -116,20 +116,16 @@ def test_a_late_response_is_for_records_that_are_stored(broker):
         assert (len(broker.wait_for_records("a")), wire.is_readable(0.2)) == (1, False)
 
 
-@pytest.mark.parametrize("has_records", [True, False])
-def test_a_history_has_keys_and_hashes_unless_its_reader_is_older(broker, tmp_path, has_records):
+def test_a_history_has_keys_and_hashes_but_no_values(broker, tmp_path):
     broker.produce("a", "before")
-    trial = Trial("", broker, None, path := tmp_path / "history", has_records=has_records)
+    trial = Trial("", broker, None, path := tmp_path / "history")
     for key in "ann", b"\xff", None:
         broker.produce("a", "secret", key=key)
     trial.finish()
     records = History.parse(path.read_text()).records.get("a", [])
-    expected = [("a", 1), ("#", 2), ("", 3)] * has_records
-    assert ([(one.key[:1], one.offset) for one in records], len({one.value for one in records})) == (
-        expected,
-        has_records,
-    )
-    assert ("secret" in path.read_text(), '"records"' in path.read_text()) == (False, has_records)
+    assert [(one.key[:1], one.offset) for one in records] == [("a", 1), ("#", 2), ("", 3)]
+    assert len({one.value for one in records}) == 1
+    assert "secret" not in path.read_text()
 
 
 def test_the_records_of_a_lost_fetch_response_are_not_recorded_as_delivered(broker, tmp_path):

@@ -57,32 +57,9 @@ Retention counts from the timestamps too.
 """
 
 
-_OF_REQUEST: Final = {"api": "detail", "broker": "partition", "sequence": "offset"}
-_OF_CALL: Final = {"digest": "detail", "size_bytes": "count", "sequence": "offset"}
-_RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
-    **dict.fromkeys(("request", "fault"), _OF_REQUEST),
-    **dict.fromkeys(("call held", "called", "call failed", "call unanswered"), _OF_CALL),
-    "refused": {"error": "detail"},
-    "commit refused": {"error": "detail"},
-    "delivered": {"isolation": "detail"},
-    "joined": {"assignor": "detail"},
-    "software": {"library": "detail"},
-    "transaction": {"ending": "detail"},
-}
-"""For each kind of event, maps an attribute of `Event` to the field that stores it in the history file.
-
-For example, the `error` of a `refused` event is stored as `detail`. The file uses these names to stay
-compatible with released versions of Barnabas.
-"""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
     """One event of a test run, such as a delivery or a commit. It is one line of a history file.
-
-    Some attributes have a different name in the history file, as listed in `_RELEASED_NAMES`. For example,
-    the `api` of a `request` event is written as `detail`. In memory, that event has the API's name in both
-    `api` and `detail`.
 
     Attributes:
         topic: the topic's name. A `request` or `fault` event can have several names, separated by spaces.
@@ -151,24 +128,22 @@ class Event:
     offsets: tuple[int, ...] = ()
 
     def told(self, template: str) -> str:
-        """Fill a report's template with the event's attributes. `{place}` is its topic and partition."""
+        """Fill a report's template with the event's attributes, `{place}` and `{subject}`."""
         fields = {name: getattr(self, name) for name in Event.__slots__}
-        return template.format(**fields, place=f"{self.topic}-{self.partition}")
+        return template.format(**fields, place=f"{self.topic}-{self.partition}", subject=self.subject)
 
     def keys_text(self, count_max: int) -> str:
         keys = list(dict.fromkeys(key for key, _ in self.records if key))
         return ", ".join([*keys[:count_max], "..."] if keys[count_max:] else keys)
 
-    def __post_init__(self) -> None:
-        for name, released in _RELEASED_NAMES.get(self.kind, {}).items():
-            if value := getattr(self, released):
-                object.__setattr__(self, name, value)
-            else:
-                object.__setattr__(self, released, getattr(self, name))
-
     @property
     def place(self) -> tuple[str, int]:
         return self.topic, self.partition
+
+    @property
+    def subject(self) -> str:
+        """What a `fault` event hit: the API of a request, or else a text such as `a call to db`."""
+        return self.api or self.detail
 
     @property
     def is_read(self) -> bool:
@@ -176,11 +151,8 @@ class Event:
         return self.kind == "looked" or self.api in ("ListOffsets", "Fetch")
 
     def stored_fields(self) -> dict[str, object]:
-        """Return the event's fields as they are written to the history file."""
-        renamed = _RELEASED_NAMES.get(self.kind, {})
-        return {
-            name: value for name in Event.__slots__ if (value := getattr(self, name)) and name not in renamed
-        }
+        """Return the fields that are set, which are those in the history file."""
+        return {name: value for name in Event.__slots__ if (value := getattr(self, name))}
 
 
 def parse_event(line: str | bytes) -> Event:

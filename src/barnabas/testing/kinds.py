@@ -118,9 +118,6 @@ class FaultKind:
         variant_of: the names of the faults of which this one is a variation. If a user has told exploration
             to allow a result of one of those faults, the same result is allowed for this fault.
         is_once: whether exploration injects the fault into only one request, unless given `times=all`.
-        file: exploration passes a fault to a test broker in another process through a file. This is the file
-            name at which brokers of Barnabas 0.8.0 and earlier look for this fault. Empty if exploration in
-            those versions did not use the fault.
     """
 
     action: ClassVar[str]
@@ -138,7 +135,6 @@ class FaultKind:
     signal: ClassVar[Literal["", "SIGTERM", "SIGKILL"]] = ""
     variant_of: ClassVar[tuple[str, ...]] = ()
     is_once: ClassVar[bool] = False
-    file: ClassVar[str] = ""
 
     def __init__(self, rule: FaultRule) -> None:
         self.rule = rule
@@ -218,7 +214,7 @@ class _Retried(FaultKind):
     """
 
     arguments: ClassVar[tuple[Argument, ...]] = (_API,)
-    explored_as, is_retried, is_once, file = REQUESTS, True, True, "fault-2"
+    explored_as, is_retried, is_once = REQUESTS, True, True
 
 
 class DropRequest(_Retried):
@@ -281,7 +277,7 @@ class HoldOutput(FaultKind):
     action = explored_as = "hold_output"
     arguments, filters = (replace(_SECONDS, default=2),), (*_BUT_GROUP, "from_record")
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    only_delays, file = True, "fault-2"
+    only_delays = True
     _end_ms: int | None = None
 
     def fires(self, incoming: Incoming) -> bool:
@@ -301,7 +297,7 @@ class RefuseOutput(FaultKind):
     action = explored_as = "refuse_output"
     arguments = (Argument("error", default=None, option="Another error to return."),)
     filters, errors = (*_BUT_GROUP, "from_record"), {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD}
-    is_once, file = True, "fault-2"
+    is_once = True
 
     def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
         _refuse(broker, incoming, self.rule)
@@ -327,7 +323,7 @@ class TakePartitions(FaultKind):
 
     action = explored_as = "take_partitions"
     filters, errors = (*FILTERS, "from_record"), dict.fromkeys(COMMITS, ErrorCode.ILLEGAL_GENERATION)
-    times, has_group_pattern, file = 1, True, "fault-2"
+    times, has_group_pattern = 1, True
 
     def fires(self, incoming: Incoming) -> bool:
         return bool(incoming.request.member_id) and super().fires(incoming)
@@ -389,7 +385,6 @@ class RebalanceMidBatch(_CutsBatch):
     """Deliver some records of a topic, and withhold the rest until a group has rebalanced."""
 
     action = explored_as = "rebalance_mid_batch"
-    file = "fault-2"
     errors = Rebalance.errors | dict.fromkeys(
         (ApiKey.FETCH, ApiKey.JOIN_GROUP, ApiKey.OFFSET_FETCH, *COMMITS), ErrorCode.NONE
     )
@@ -458,7 +453,7 @@ class Redeliver(_CutsBatch):
     Withhold the later records until the consumer has rejoined its group.
     """
 
-    action, explored_as, file = "redeliver", TakePartitions.explored_as, "fault-4"
+    action, explored_as = "redeliver", TakePartitions.explored_as
     variant_of: ClassVar[tuple[str, ...]] = (TakePartitions.action,)
     errors = RebalanceMidBatch.errors | TakePartitions.errors
 
@@ -547,7 +542,7 @@ class RefuseAlone(_Withholds):
     action = explored_as = "refuse_alone"
     arguments = (_TOPIC, Argument("input"), Argument("records", int, 1, "How many to deliver.", (1, 2**31)))
     filters, errors = (), {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD, ApiKey.FETCH: ErrorCode.NONE}
-    variant_of, file = ("refuse_output",), "fault-3"
+    variant_of = ("refuse_output",)
 
     @cached_property
     def withholding(self) -> Withholding:
@@ -577,7 +572,7 @@ class LateResponse(Delay):
     action = explored_as = "late_response"
     arguments, filters = (replace(_SECONDS, default=6),), _BUT_GROUP
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    only_delays, is_once, variant_of, file = True, True, ("drop_response",), "fault-3"
+    only_delays, is_once, variant_of = True, True, ("drop_response",)
 
 
 class OddInput(FaultKind):
@@ -595,7 +590,7 @@ class OddInput(FaultKind):
     arguments: ClassVar[tuple[Argument, ...]] = (_TOPIC,)
     filters: ClassVar[tuple[str, ...]] = _BUT_GROUP
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    changes_input, file = True, "fault-2"
+    changes_input = True
     unusual: ClassVar[str]
     inserted: ClassVar[str] = ""
     is_last_too: ClassVar[bool] = False
@@ -672,7 +667,7 @@ class PoisonProgress(AddPoison):
     """
 
     action = explored_as = "poison_progress"
-    times, variant_of, file = 1, (AddPoison.action,), ""
+    times, variant_of = 1, (AddPoison.action,)
 
 
 class PartitionsProgress(AddPartitions):
@@ -682,7 +677,7 @@ class PartitionsProgress(AddPartitions):
     """
 
     action = explored_as = "partitions_progress"
-    variant_of, file = (AddPartitions.action,), ""
+    variant_of = (AddPartitions.action,)
 
 
 class CallFault(FaultKind):
@@ -695,7 +690,7 @@ class CallFault(FaultKind):
     """
 
     filters: ClassVar[tuple[str, ...]] = ("target", "after", "times")
-    explored_as, file = "calls", "fault-4"
+    explored_as = "calls"
     outcome: ClassVar[Literal["pass", "fail", "drop_response"]] = "pass"
 
 
@@ -759,7 +754,7 @@ class RebalanceHeld(CallFault):
     The delay ends one second after the rebalance has begun, or after `seconds` if that is sooner.
     """
 
-    action, file = "rebalance_held", ""
+    action = "rebalance_held"
     arguments, filters = (replace(_SECONDS, default=7),), ("target", "group")
 
 
@@ -771,7 +766,7 @@ class Backlog(FaultKind):
 
     action = explored_as = "backlog"
     arguments = (_TOPIC, Argument("records", int, 600, "How many.", (1, 100_000)))
-    filters, only_delays, file = (), True, "fault-4"
+    filters, only_delays = (), True
 
 
 class MarkedBacklog(Backlog):
@@ -780,7 +775,7 @@ class MarkedBacklog(Backlog):
     The ids show which copies are missing from the service's output, or repeated in it.
     """
 
-    action, variant_of, file = "marked_backlog", (Backlog.action,), ""
+    action, variant_of = "marked_backlog", (Backlog.action,)
     arguments = (_TOPIC, Argument("records", int, 1300, "How many.", (1, 10_000)))
 
 
@@ -791,7 +786,7 @@ class RestartWaiting(Backlog):
     can be found in the output.
     """
 
-    action, explored_as, file = "restart_waiting", Deploy.explored_as, ""
+    action, explored_as = "restart_waiting", Deploy.explored_as
     arguments = (_TOPIC, Argument("records", int, 5, "How many.", (1, 10_000)))
 
 
@@ -802,7 +797,7 @@ class Traffic(Backlog):
     """
 
     action = explored_as = "traffic"
-    arguments, file = (_TOPIC, Argument("records", int, 150, "At least how many.", (1, 10_000))), ""
+    arguments = (_TOPIC, Argument("records", int, 150, "At least how many.", (1, 10_000)))
 
 
 class NoFault(FaultKind):
@@ -812,7 +807,7 @@ class NoFault(FaultKind):
     """
 
     action, explored_as, filters = "none", HoldOutput.explored_as, ()
-    only_delays, variant_of, file = True, ("hold_output", "refuse_output"), "fault-3"
+    only_delays, variant_of = True, ("hold_output", "refuse_output")
 
 
 def _by_action(*kinds: type[FaultKind]) -> dict[str, type[FaultKind]]:

@@ -47,7 +47,6 @@ _RECORDS_MAX: Final = 50_000
 
 _KEY_BYTES_MAX: Final = 36
 _POSITIONS_MAX: Final = 10_000
-_NEWER_FIELDS: Final = ("records", "producer")
 _PRODUCER_EXPIRATION_MS: Final = 86_400_000
 
 Completion = Callable[[Any], None]
@@ -95,13 +94,10 @@ class Recorder:
 
     Args:
         position: this broker's index among the brokers of its cluster.
-        has_records: False to omit the `records` and `producer` fields of events. Barnabas 0.6.0 cannot read a
-            history file that has them.
     """
 
-    def __init__(self, path: str, position: int, has_records: bool = True) -> None:
+    def __init__(self, path: str, position: int) -> None:
         self._file, self._position = open_for_append(path), position
-        self._left_out = () if has_records else _NEWER_FIELDS
         self._count = self._size_bytes = self._records_count = 0
         self._has_ended = False
         self._polled: set[tuple[str, str]] = set()
@@ -117,8 +113,7 @@ class Recorder:
             return
         self._count += 1
         self._has_ended = self._count >= _EVENTS_MAX or self._size_bytes >= _BYTES_MAX
-        fields = {name: value for name, value in event.stored_fields().items() if name not in self._left_out}
-        fields = {"kind": "truncated"} if self._has_ended else fields
+        fields = {"kind": "truncated"} if self._has_ended else event.stored_fields()
         line = json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n"
         self._size_bytes += os.write(self._file, line)
 

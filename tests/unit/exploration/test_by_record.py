@@ -139,8 +139,8 @@ KEYLESS = f"{START}, store -1 -2 -3, commit 3"
     ("fault", "run", "words"),
     [
         (DROP, "fault, refuse -1", NO_FIX),
-        (DROP, "fault detail=Produce, store -1, store -1 -2 -3, commit 3", "Fix: Turn on enable.idempotence"),
-        (DROP, "fault detail=Produce, store -1, store -1 -2 -3 producer=idempotent, commit 3", NO_FIX),
+        (DROP, "fault api=Produce, store -1, store -1 -2 -3, commit 3", "Fix: Turn on enable.idempotence"),
+        (DROP, "fault api=Produce, store -1, store -1 -2 -3 producer=idempotent, commit 3", NO_FIX),
         (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Fix: The input came again"),
         (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", NO_FIX),
         (ABORTED, "fault, store -1 -1 -2 -3, commit 3", "Set isolation.level"),
@@ -151,8 +151,8 @@ def test_advice_follows_from_the_history(fault, run, words):
     assert words in explain(found, Outcome(True, "failed"))
 
 
-JOIN, SYNC = "request detail=JoinGroup, joined", "request detail=SyncGroup"
-WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, {JOIN}"
+JOIN, SYNC = "request api=JoinGroup, joined", "request api=SyncGroup"
+WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault api=SyncGroup, {JOIN}"
 
 
 @pytest.mark.parametrize(
@@ -163,8 +163,8 @@ WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, {JOIN}"
         (f"{WAITS}, left, ended +15", "never_returns"),
         (f"{WAITS}, {SYNC}, ended +15", "missing"),
         (f"{WAITS}, read 0 3, store a1 a1 b2 a3, commit 3, ended +15", "duplicates"),
-        (f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, ended +1", "missing"),
-        (f"seed a1 b2 a3, fault, {JOIN}, fault detail=JoinGroup, ended +15", "missing"),
+        (f"seed a1 b2 a3, {JOIN}, {SYNC}, fault api=SyncGroup, ended +1", "missing"),
+        (f"seed a1 b2 a3, fault, {JOIN}, fault api=JoinGroup, ended +15", "missing"),
     ],
 )
 def test_a_consumer_is_not_blamed_while_the_broker_holds_its_join(run, expected):
@@ -240,7 +240,7 @@ def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_fai
 
 
 def test_a_client_that_asks_for_read_committed_and_gets_aborted_records_is_not_told_to_ask():
-    run = "seed a1 b2 a3, fault, read 0 3 detail=read_committed, store -1 -1 -2 -3, commit 3"
+    run = "seed a1 b2 a3, fault, read 0 3 isolation=read_committed, store -1 -1 -2 -3, commit 3"
     (found,) = verdicts(ABORTED, run, KEYLESS)
     assert (found.cause, "Use one that does" in found.advice) == ("read_uncommitted", True)
 
@@ -374,10 +374,10 @@ BOTH = f"{DROP} + {COMMIT}"
 @pytest.mark.parametrize(
     ("steps", "failure", "expected"),
     [
-        ("fault >invoices detail=Produce, fault detail=OffsetCommit", None, [BOTH]),
-        ("fault >invoices detail=Produce", None, [BOTH, COMMIT]),
-        ("fault >invoices detail=Produce, fault detail=OffsetCommit, read 0 3", None, [BOTH, DROP, COMMIT]),
-        ("fault >invoices detail=Produce, fault detail=OffsetCommit", "failed", [BOTH, DROP, COMMIT]),
+        ("fault >invoices api=Produce, fault api=OffsetCommit", None, [BOTH]),
+        ("fault >invoices api=Produce", None, [BOTH, COMMIT]),
+        ("fault >invoices api=Produce, fault api=OffsetCommit, read 0 3", None, [BOTH, DROP, COMMIT]),
+        ("fault >invoices api=Produce, fault api=OffsetCommit", "failed", [BOTH, DROP, COMMIT]),
     ],
     ids=["clean", "one is not hit", "a redelivery could hide a loss", "the test fails"],
 )
@@ -394,7 +394,7 @@ def test_only_the_api_that_failed_a_shared_run_is_left_out_of_the_next():
     later = [f"{one},after=1" for one in (DROP, COMMIT, sync)]
 
     def outcome_of(fault):
-        hits = "fault >invoices detail=Produce, fault detail=OffsetCommit"
+        hits = "fault >invoices api=Produce, fault api=OffsetCommit"
         return (f"{WAITS}, ended +15", "failed") if "Sync" in fault.option else (f"{hits}, {SERIAL}", None)
 
     found, ran = searched([DROP, COMMIT, sync, *later], outcome_of)
@@ -458,7 +458,7 @@ def test_a_test_that_reads_one_partition_of_a_wider_output_proves_no_loss_elsewh
 
 
 def test_faults_run_alone_if_output_is_missing_from_their_shared_run():
-    steps = f"{START}, fault >invoices detail=Produce, fault detail=OffsetCommit, store a1, commit 1"
+    steps = f"{START}, fault >invoices api=Produce, fault api=OffsetCommit, store a1, commit 1"
     _, ran = searched([DROP, COMMIT], lambda _: (steps, None))
     assert ran == [BOTH, DROP, COMMIT]
 
@@ -466,7 +466,7 @@ def test_faults_run_alone_if_output_is_missing_from_their_shared_run():
 def test_the_summary_names_a_written_topic_without_a_fault():
     plan = choose({}, [history(f"{START}, store a1, store a1 >audit, commit 3")], Scope())
     found, _ = searched(
-        [REFUSE], lambda _: (f"{START}, fault >invoices detail=Produce, refuse a1, left", "failed")
+        [REFUSE], lambda _: (f"{START}, fault >invoices api=Produce, refuse a1, left", "failed")
     )
     assert "not explored: written topics that got no fault: audit" in Summary(
         found, plan, {}, Scope(), "", ""

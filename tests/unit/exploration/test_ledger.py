@@ -18,7 +18,7 @@ from barnabas.testing.kinds import ALL_KINDS
 from tests.bugs.record import HOLD, REFUSE
 from tests.support.histories import ending, history, verdicts
 
-START = "seed a1 b2, request detail=JoinGroup, joined detail=consumer, read 0 2"
+START = "seed a1 b2, request api=JoinGroup, joined assignor=consumer, read 0 2"
 SERIAL = f"{START}, store a1, commit 1, store b2, commit 2"
 REBALANCE, REDELIVER = (f"{one}:1,topic=orders,group=billing" for one in ("rebalance_mid_batch", "redeliver"))
 
@@ -106,7 +106,7 @@ def test_an_outbox_relay(run, has_failed, expected):
 
 @pytest.mark.parametrize("count", [0, 1, 3])
 def test_commits_at_assignment_do_not_move_a_fault(count):
-    commits = ", ".join(["joined", *["request detail=OffsetCommit, commit 0"] * count])
+    commits = ", ".join(["joined", *["request api=OffsetCommit, commit 0"] * count])
     faults = planned(f"{commits}, {SERIAL}", kinds=["take_partitions"]).faults
     assert [fault.option for fault in faults] == [REDELIVER, "take_partitions,group=billing,from_record=2"]
 
@@ -174,9 +174,7 @@ def test_the_option_outranks_the_library_and_inference():
 
 
 def test_the_clients_of_the_test_get_no_faults_where_roles_are_known():
-    requests = (
-        "request detail=Fetch >invoices @, request detail=SyncGroup @test, request detail=Heartbeat @test"
-    )
+    requests = "request api=Fetch >invoices @, request api=SyncGroup @test, request api=Heartbeat @test"
     base = f"declared, {requests}, {SERIAL}, read 0 2 >invoices @test, commit 2 >invoices @test"
     faults = planned(base, {"Fetch": 9, "SyncGroup": 1}).faults
     assert {(*fault.arguments[:1], fault.only) for fault in faults if fault.kind == "requests"} == {
@@ -186,7 +184,7 @@ def test_the_clients_of_the_test_get_no_faults_where_roles_are_known():
 
 
 def test_a_finding_begins_with_the_harm_names_the_call_and_marks_the_commit():
-    run = f"software detail=kafka-python, {START}, fault, commit 2, store a1 b2"
+    run = f"software library=kafka-python, {START}, fault, commit 2, store a1 b2"
     (found,) = verdicts(HOLD, run, SERIAL)
     lines = explain(found, Outcome(True)).splitlines()
     assert lines[0] == "  A crash here loses the record of invoices for key a (orders-0 at 0). [early_commit]"

@@ -279,10 +279,10 @@ def test_a_loss_after_an_early_commit_keeps_its_released_acceptance_and_flags():
     assert (other.is_habit, other.calls, replace(other, is_habit=False).is_habit) == (True, {"x"}, False)
 
 
-def test_an_event_keeps_its_released_names():
+def test_an_event_is_stored_with_the_fields_that_are_set():
     event = Event(kind="request", api="Fetch", sequence=3, broker=1)
-    assert event.stored_fields() == {"kind": "request", "detail": "Fetch", "offset": 3, "partition": 1}
-    assert parse_event('{"kind": "request", "detail": "Fetch", "offset": 3, "partition": 1}') == event
+    assert event.stored_fields() == {"kind": "request", "api": "Fetch", "sequence": 3, "broker": 1}
+    assert parse_event('{"kind": "request", "api": "Fetch", "sequence": 3, "broker": 1}') == event
 
 
 def generated_run(chance, design, trouble):

@@ -39,6 +39,8 @@ def history(text, suffix=""):
         elif verb in ("store", "refuse"):
             kind, topic = {"store": "stored", "refuse": "refused"}[verb], (second or "invoices") + suffix
             events.append(Event(kind=kind, topic=topic, count=int(first), offset=number))
+        elif verb == "joined":
+            events.append(Event(kind="joined", assignor=first, **orders))
         else:
             events.append(Event(kind=verb, **orders))
     return History(events)
@@ -60,7 +62,7 @@ def test_a_recorded_history_gets_its_verdict(service, fault, cause):
 
 
 TWO = "read 0 2, store 1, commit 1, store 1, commit 2, left"
-STATEFUL = "joined, read 0 1, store 1 billing-totals-changelog, commit 1, store 1"
+STATEFUL = "joined stream, read 0 1, store 1 billing-totals-changelog, commit 1, store 1"
 
 
 @pytest.mark.parametrize(

@@ -35,18 +35,18 @@ def test_a_test_broker_records_without_importing_the_exploration():
 
 
 @pytest.mark.parametrize(
-    ("text", "file"),
+    "text",
     [
-        ("drop_response:Produce,after=1,broker=0", "fault"),
-        ("error:Fetch:NOT_LEADER_OR_FOLLOWER,topic=a,times=all", "fault-2"),
-        ("hold_output:6,topic=a-*#2,after=3,fixture=kafka_broker", "fault-2"),
-        ("rebalance_mid_batch:2,topic=a,group=g", "fault-2"),
-        ("add_partitions:3,topic=a", "fault-2"),
-        ("refuse_alone:2,topic=b,input=a", "fault-3"),
-        ("late_response:0.5,topic=a", "fault-3"),
-        ("none,topic=a", "fault-3"),
-        ("drop_request:Produce + error:Fetch:NOT_LEADER_OR_FOLLOWER", "fault-3"),
+        "drop_response:Produce,after=1,broker=0",
+        "error:Fetch:NOT_LEADER_OR_FOLLOWER,topic=a,times=all",
+        "hold_output:6,topic=a-*#2,after=3,fixture=kafka_broker",
+        "rebalance_mid_batch:2,topic=a,group=g",
+        "add_partitions:3,topic=a",
+        "refuse_alone:2,topic=b,input=a",
+        "late_response:0.5,topic=a",
+        "none,topic=a",
+        "drop_request:Produce + error:Fetch:NOT_LEADER_OR_FOLLOWER",
     ],
 )
-def test_a_fault_keeps_its_text_and_is_hidden_from_releases_that_cannot_read_it(text, file):
-    assert (Fault.parse(text).option, Fault.parse(text).file) == (text, file)
+def test_a_fault_keeps_its_text(text):
+    assert Fault.parse(text).option == text

@@ -65,7 +65,6 @@ class Runs:
     services: Sequence[Sequence[str]] = ()
     proxies: Sequence[str] = ()
     observers: Sequence[Sequence[str]] = ()
-    has_old_guest: bool = False
     trial: shared_trial.SharedTrial = field(init=False)
     is_hit: bool = False
     seen: Seen = field(default_factory=dict)
@@ -87,7 +86,6 @@ class Runs:
             wants_reports=self.wants_reports,
             wants_histories=self.wants_histories,
             expectation=expectation,
-            has_old_guest=self.has_old_guest,
         )
 
     @contextmanager
@@ -206,7 +204,6 @@ class Reruns:
         Call this only after the command has run without a fault and has passed.
         """
         runs = self._runs
-        runs.has_old_guest = runs.trial.has_old_guest
         if runs.is_broker_idle:
             with warnings.catch_warnings(action="ignore"):  # the first run has shown them
                 runs.spare = runs.make().start()

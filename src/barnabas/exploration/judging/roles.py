@@ -152,8 +152,7 @@ class _Known:
         for group in groups:
             if role := _given_role(given, history.names[group], SERVICE, TEST):
                 self.groups[group], is_given = role, True
-        # The history of an earlier release does not say how a member joined.
-        plain = {join.group for join in history.of("joined") if join.assignor not in ("", STREAMS_ASSIGNOR)}
+        plain = {join.group for join in history.of("joined") if join.assignor != STREAMS_ASSIGNOR}
         members = {join.group for join in history.of("joined")}
         members.update(
             request.group for request in history.of("request") if request.api in ("JoinGroup", *HEARTBEATS)

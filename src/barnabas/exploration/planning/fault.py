@@ -167,24 +167,9 @@ class Fault:
         """Whether the fault hits just the Nth request of its API, whatever that request's topic or group.
 
         This is so if clients retry after the fault, it hits a single request, and it has no topic or group
-        filter. Test brokers of Barnabas 0.5.0 support only such faults.
+        filter.
         """
         return self.kind == REQUESTS and not (self.topic or self.group or self.is_lasting)
-
-    @property
-    def file(self) -> str:
-        """The name of the file in which a test broker of Barnabas 0.8.0 or earlier looks for this fault.
-
-        Exploration uses files to pass a fault to a test broker in another process. The name is empty if those
-        versions do not support this kind of fault.
-        """
-        if not self.spec.file:
-            return ""
-        if self.from_record or self.is_compared or any(fault.only for fault in (self, *self.others)):
-            return "fault-4"
-        if self.others or "|" in self.topic:
-            return "fault-3"
-        return "fault" if self.counts_all_requests else self.spec.file
 
     @property
     def option(self) -> str:

@@ -38,7 +38,7 @@ _WIDER_CAUSES: Final = {
 }
 
 _EVENT_TEXTS: Final = {
-    "fault": "the fault hit {detail}",
+    "fault": "the fault hit {subject}",
     "seeded": "the test wrote {count} record(s) to {place}",
     "inserted": "{detail} went into {place} at offset {offset}",
     "held": "{count} record(s) for {place} from {client!r} were held",

@@ -19,7 +19,7 @@ _ROWS_MAX: Final = 60
 _KEYS_MAX: Final = 6
 
 _LAYOUT: Final[dict[str, tuple[int | None, str, str]]] = {
-    "fault": (None, "bad", "The fault hits {detail}"),
+    "fault": (None, "bad", "The fault hits {subject}"),
     "inserted": (INPUT, "warn", "{detail} in {place} at {offset}"),
     "delivered": (INPUT, "info", "{place} at {offset}"),
     "sought": (INPUT, "", "fetches {place} from {offset}"),

@@ -48,9 +48,6 @@ class Settling:
 
     The script has the steps that a broker cannot take itself, such as killing the service or adding input.
 
-    Args:
-        waits_for_lag: whether the end of the run waits until the service has consumed its input.
-
     Attributes:
         has_backlog: the script has produced extra input records after the test's body ended.
     """
@@ -61,15 +58,13 @@ class Settling:
         history: Path,
         fault: Fault | None,
         rule: Rule | None,
-        *,
-        waits_for_lag: bool,
-        expectation: Expectation | None = None,
+        expectation: Expectation,
     ) -> None:
         self._stage, self._fault, self._rule = Stage(kafka, history), fault, rule
         self._script = SCRIPTS.get(fault.method if fault else "", Script())
-        self._expected = expectation or Expectation()
+        self._expected = expectation
         # A lasting error in requests withholds the input on purpose.
-        self._waits = waits_for_lag and not (fault and fault.is_lasting and fault.spec.is_retried)
+        self._waits = not (fault and fault.is_lasting and fault.spec.is_retried)
         self._has_run = self.has_backlog = False
         self._threads: list[threading.Thread] = []
         self.early_readings: EarlyReadings | None = None

@@ -8,7 +8,8 @@ A test server can outlive the process that started it, so the end of the command
 results are written. Each guest's process therefore holds a shared file lock until it is done, and
 `barnabas run` waits for the lock.
 
-`barnabas run` and a guest may be different versions of Barnabas, so the file formats must not change.
+Faults and histories change between versions of Barnabas, so a run that has either refuses a guest of another
+version. Any other run accepts such a guest, which only counts requests and writes reports.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas import __version__
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.running.expectation import Expectation
@@ -32,7 +34,7 @@ from barnabas.system.file_calls import open_for_append
 from barnabas.system.locks import lock_shared, try_exclusive_lock
 from barnabas.system.processes import leave_group
 from barnabas.testing.plugin import TRIAL_VARIABLE
-from barnabas.testing.processes import wait_while
+from barnabas.testing.processes import StartupError, wait_while
 
 if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
@@ -40,6 +42,15 @@ if TYPE_CHECKING:
 VARIABLE: Final = TRIAL_VARIABLE
 
 _EXIT_WAIT_S: Final = 5
+
+
+def _other_version_error(run_version: str, guest_version: str) -> StartupError:
+    """An empty version stands for the releases that do not state theirs."""
+    run_version, guest_version = (version or "0.14.0 or earlier" for version in (run_version, guest_version))
+    return StartupError(
+        f"`barnabas run` is version {run_version}, but its command started a test broker of version "
+        f"{guest_version}. --explore and --fault need the same version for both, so upgrade the older one."
+    )
 
 
 class SharedTrial:
@@ -55,7 +66,6 @@ class SharedTrial:
         lost: how many of the command's brokers and clusters never wrote their results.
         reports: the diagnostic reports of the command's brokers, to show if the command failed.
         is_used: True if the broker that was passed to `finish` received any request.
-        has_old_guest: True if the command may have started a broker of Barnabas 0.7.0 or earlier.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -65,7 +75,7 @@ class SharedTrial:
         self._is_guest = False
         self.guests = self.lost = 0
         self.reports: list[str] = []
-        self.is_used = self.has_old_guest = False
+        self.is_used = False
 
     @classmethod
     def create(
@@ -75,26 +85,17 @@ class SharedTrial:
         *,
         wants_reports: bool = False,
         wants_histories: bool = False,
-        waits_for_lag: bool = True,
-        expectation: Expectation | None = None,
-        has_old_guest: bool = False,
+        expectation: Expectation,
     ) -> SharedTrial:
         """Prepare `directory` for one run of the command, and write `fault` there.
 
         The caller passes that path to the command in the environment variable VARIABLE.
         """
-        (directory / "fault").touch()
-        if fault:
-            (directory / "injected").write_text(fault.option)
-            # 0.7.0 reads every file whose name begins with "fault", and fails at the faults of 0.8.0.
-            if fault.file and not (has_old_guest and fault.file == "fault-4"):
-                (directory / fault.file).write_text(fault.option)
+        (directory / "version").write_text(__version__)
+        (directory / "fault").write_text(fault.option if fault else "")
         if wants_histories:
             (directory / "histories").mkdir()
-            (directory / "wants-records").touch()
-            (directory / "expectation").write_text((expectation or Expectation()).text())
-        if not waits_for_lag or (expectation and expectation.lagging):
-            (directory / "keeps-lag").touch()
+            (directory / "expectation").write_text(expectation.text())
         (directory / "events").touch()
         if wants_reports:
             (directory / "wants-reports").touch()
@@ -119,34 +120,37 @@ class SharedTrial:
         return shared
 
     def add(self, kafka: KafkaBase) -> None:
-        """Start counting the requests to a started broker or cluster, and inject the shared fault."""
+        """Start counting the requests to a started broker or cluster, and inject the shared fault.
+
+        Raises:
+            StartupError: `barnabas run` is another version, and wants a fault or a history.
+        """
         try:
-            named = [*self._directory.glob("fault*"), *self._directory.glob("injected")]
-            text = max(named, default=self._directory / "fault").read_text()
+            text = (self._directory / "fault").read_text()
         except FileNotFoundError:  # this process has outlived `barnabas run`
             return
-        fault = expectation = None
-        with suppress(ValueError):  # it is one of a later release
-            fault = Fault.parse(text) if text else None
+        run_version, expectation = "", None
+        with suppress(FileNotFoundError):
+            run_version = (self._directory / "version").read_text()
+        self._note("started", __version__)
+        if run_version != __version__ and self._needs_same_version:
+            raise _other_version_error(run_version, __version__)
         with suppress(FileNotFoundError):
             expectation = Expectation.parse((self._directory / "expectation").read_text())
-        names_groups = bool(expectation and expectation.lagging)
         folder = self._directory / "histories"
-        history = folder / secrets.token_hex(8) if folder.exists() else None
-        has_records = (self._directory / "wants-records").exists()
         self._trials[kafka] = Trial(
             "",
             kafka,
-            fault,
-            history,
-            has_records=has_records,
-            waits_for_lag=names_groups or not (self._directory / "keeps-lag").exists(),
-            reads_outcome=expectation is not None,
+            Fault.parse(text) if text else None,
+            folder / secrets.token_hex(8) if folder.exists() else None,
             expectation=expectation,
         )
-        self._note("started")
         if self._is_guest and (self._directory / "wants-reports").exists():
             kafka.hooks.on_report = partial(self._note, "asked")
+
+    @property
+    def _needs_same_version(self) -> bool:
+        return (self._directory / "histories").exists() or bool((self._directory / "fault").read_text())
 
     @contextmanager
     def including(self, kafka: KafkaBase) -> Iterator[None]:
@@ -157,13 +161,13 @@ class SharedTrial:
         finally:
             self.finish(kafka)
 
-    def _note(self, event: str, report: str = "") -> None:
+    def _note(self, event: str, text: str = "") -> None:
         if self._is_guest:
             with (
                 suppress(FileNotFoundError),
                 open(open_for_append(f"{self._directory}/events"), "wb", 0) as events,
             ):
-                events.write(json.dumps([event, report]).encode() + b"\n")
+                events.write(json.dumps([event, text]).encode() + b"\n")
 
     def finish(self, kafka: KafkaBase, *, is_left_open: bool = False) -> None:
         """Record a broker's or cluster's request counts and whether the fault hit. Call before closing it."""
@@ -184,19 +188,22 @@ class SharedTrial:
 
         Return whether the fault was triggered, and the number of requests by broker id and API. If the
         command started several brokers with the same id, the highest of their counts is used.
+
+        Raises:
+            StartupError: the run had a fault or a history, and a guest was another version.
         """
         with suppress(TimeoutError):  # a build daemon keeps its test server
             wait_while(lambda: not try_exclusive_lock(self._results), _EXIT_WAIT_S)
         os.close(self._results)
         results, events = self._read("results"), self._read("events")
+        other_versions = {version for event, version in events if event == "started"} - {__version__}
+        if other_versions and self._needs_same_version:
+            raise _other_version_error(__version__, min(other_versions))
         kinds = Counter(event for event, _ in events)
         self.guests, self.lost = kinds["started"], kinds["started"] - kinds["finished"]
         # A library asks for the report when a test fails, and a test that is cut off leaves its broker open.
         chosen = [report for event, report in events if event in ("asked", "left open")]
         self.reports = list(dict.fromkeys(chosen or [text for event, text in events if event == "closed"]))
-        # From 0.8.0 on, the test's process ends a history too, besides each broker.
-        ends = sum(path.read_bytes().count(b'{"kind": "ended"') for path in self.history_files)
-        self.has_old_guest = 0 < ends < sum(len(brokers) + 1 for _, brokers in results)
         seen: Seen = {}
         for broker, counts in (one for _, brokers in results for one in brokers):
             seen["", broker] = Counter(seen.get(("", broker))) | Counter(counts)

@@ -37,10 +37,6 @@ class Trial:
 
     Args:
         history: a file to which the brokers append the run's events until `finish`.
-        has_records: whether those events include the key and a hash of the value of each record.
-        waits_for_lag: whether the end of the run waits until the service under test has consumed its input.
-        reads_outcome: whether to record snapshots of the service's database tables and HTTP requests. Pass
-            False if Barnabas 0.8.0 or earlier will read the history file, because it rejects those events.
 
     Attributes:
         left_out: the ids of the brokers that were not running at the start.
@@ -53,9 +49,6 @@ class Trial:
         fault: Fault | None,
         history: Path | None = None,
         *,
-        has_records: bool = True,
-        waits_for_lag: bool = True,
-        reads_outcome: bool = True,
         expectation: Expectation | None = None,
     ) -> None:
         nodes = kafka.hooks.nodes
@@ -67,7 +60,7 @@ class Trial:
         }
         self._recording = nodes if history else []
         for position, node in enumerate(self._recording):
-            record_history(node, {"path": str(history), "position": position, "has_records": has_records})
+            record_history(node, {"path": str(history), "position": position})
         self._kafka, self._history, self._fault = kafka, history, fault
         self._rule: Rule | None = None
         self._settling: Settling | None = None
@@ -78,19 +71,16 @@ class Trial:
                 self.keep_fault()
         if history and history.parent.exists():
             kafka.hooks.recording = self
-            has_input = expectation.has_input if expectation else True
-            kafka.hooks.calls.record(Journal(history, has_input=has_input))
-            if not has_input:
+            expectation = expectation or Expectation()
+            kafka.hooks.calls.record(Journal(history, has_input=expectation.has_input))
+            if not expectation.has_input:
                 kafka.hooks.note(Event(kind="no input"))
-            if reads_outcome:
-                for proxy in kafka.hooks.proxies:
-                    proxy.requests.clear()
-                kafka.hooks.calls.observers.left_out = expectation.test_tables if expectation else ()
-                kafka.hooks.calls.observers.record(kafka.hooks.calls.journal)
+            for proxy in kafka.hooks.proxies:
+                proxy.requests.clear()
+            kafka.hooks.calls.observers.left_out = expectation.test_tables
+            kafka.hooks.calls.observers.record(kafka.hooks.calls.journal)
             own = fault if self._rule else None
-            self._settling = Settling(
-                kafka, history, own, self._rule, waits_for_lag=waits_for_lag, expectation=expectation
-            )
+            self._settling = Settling(kafka, history, own, self._rule, expectation)
             self._settling.begin()
 
     def settle(self) -> None:

@@ -300,7 +300,7 @@ def _changed_output(run: Ledger, account: Account) -> Verdict | None:
     return violation(
         run,
         "failure",
-        run.hit.api,
+        run.hit.subject,
         changed[0].event,
         run.last_commit(account.groups),
         harm=f"The output for {run.record_text(changed[0])} is wrong.",
