@@ -92,8 +92,7 @@ class FaultBroker(Broker):
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
         self._dispatcher.static_settings = settings
-        self.leniencies = self._dispatcher.leniencies
-        self.leniencies.watch(settings)
+        self.leniencies = self._dispatcher.leniencies = Leniencies(settings)
         self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
         self._dispatcher.compacts = settings.boolean("log.cleaner.enable")
         self._dispatcher.restart = self._restart if may_restart else None
@@ -245,12 +244,13 @@ class FaultDispatcher(Dispatcher):
     faults, except those that add records or partitions to a topic, such as `add_poison`.
 
     Attributes:
-        reactor, static_settings, compact, compacts, restart: set by `FaultBroker`.
+        reactor, static_settings, leniencies, compact, compacts, restart: set by `FaultBroker`.
         queued: the API key of the request that waits behind the one in progress, for each such connection.
     """
 
     reactor: Reactor
     static_settings: Settings
+    leniencies: Leniencies
     compact: Callable[[], None]
     compacts: bool
     restart: Callable[[], None] | None = None
@@ -258,7 +258,6 @@ class FaultDispatcher(Dispatcher):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.recent = RecentTraffic()
-        self.leniencies = Leniencies()
         self.listener_principals = {INTERNAL_LISTENER: INTERNAL_USER}
         self.queued: dict[ClientConnection, int] = {}
         self.muted_until: dict[ClientConnection, int] = {}

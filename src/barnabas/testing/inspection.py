@@ -18,7 +18,7 @@ from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import NoBrokerError, socket_path
 from barnabas.testing.node import Node
-from barnabas.testing.traffic import Used as Used  # noqa: PLC0414
+from barnabas.testing.traffic import Used
 
 _LINES_MAX: Final = 30
 _PARTITIONS_MAX: Final = 8

@@ -60,6 +60,7 @@ from barnabas.testing.proxy import Proxy
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 from barnabas.testing.service import Service
 from barnabas.testing.stored_configs import MIN_ISR, StoredConfigs, stored_on
+from barnabas.testing.traffic import Used
 
 if TYPE_CHECKING:
     from barnabas.testing.identity_provider import IdentityProvider
@@ -203,7 +204,7 @@ class KafkaBase:
         self._nodes: list[Node] = []
         self._owner = 0
         self._warnings: list[str] = []
-        self._used = inspection.Used()
+        self._used = Used()
         self._spread = counter()
         self.hooks = Hooks(self)
         self.faults = Faults(lambda: self.brokers, self.hooks.calls)
@@ -254,7 +255,7 @@ class KafkaBase:
             cleanup.callback(remove_tree, str(root))
             cleanup.callback(self._nodes.clear)
             self._start_login_service(root, cleanup)
-            self._owner, self._used = os.getpid(), inspection.Used()
+            self._owner, self._used = os.getpid(), Used()
             min_isr = (self._config | self._controller_config).get(MIN_ISR, 1)
             self._stored = StoredConfigs(self._nodes, self._client, min_isr)
             given = set(self._config).union(self._controller_config, *self._own_configs.values())

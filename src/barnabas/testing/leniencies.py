@@ -63,6 +63,8 @@ class _Possible(NamedTuple):
 class Leniencies:
     """Detects the responses of one test broker that are more lenient than Apache Kafka's.
 
+    In strict mode it detects nothing.
+
     Attributes:
         test_defaults: the keys of the settings that still have a test broker's relaxed default, such as
             `group.min.session.timeout.ms`. A setting that the user has set is not included, and so is never
@@ -71,17 +73,12 @@ class Leniencies:
             Apache Kafka, this broker does that when another request arrives on the same connection.
     """
 
-    def __init__(self) -> None:
-        self._is_lenient = False
-        self._given: Collection[str] = ()
+    def __init__(self, settings: Settings) -> None:
+        self._is_lenient = not settings.is_strict
+        self._given = settings.statuses().keys()
         self.test_defaults: Collection[str] = ()
         self.waking: ClientConnection | None = None
         self._pending: dict[ClientConnection, dict[int, list[_Possible]]] = {}
-
-    def watch(self, settings: Settings) -> None:
-        """Start watching for responses more lenient than Apache Kafka's, unless strict mode is on."""
-        self._is_lenient = not settings.is_strict
-        self._given = settings.statuses().keys()
 
     def note_request(self, incoming: Incoming, request: Any) -> None:
         if not self._is_lenient:

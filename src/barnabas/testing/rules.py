@@ -11,23 +11,17 @@ from dataclasses import dataclass, fields
 from difflib import get_close_matches
 from enum import IntEnum
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import schema
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.testing.kinds import ACTIONS, ALL_KINDS, FILTERS, REQUIRED, RefuseOutput, Throttle
+from barnabas.testing.kinds import ALL_KINDS, FILTERS, REQUIRED, RefuseOutput, Throttle
 from barnabas.testing.name_patterns import DECLARED_SERVICE, matches, pattern_of
 
 if TYPE_CHECKING:
     from barnabas.testing.injection import Incoming
-
-INPUT_ACTIONS: Final = tuple(action for action, kind in ACTIONS.items() if kind.changes_input)
-"""The names of the faults that add records, offset gaps or partitions to a topic.
-
-Unlike other faults, they also apply to records that a test writes with a helper method such as `produce`.
-"""
 
 
 def check_number(name: str, value: object, low: float, high: float = 2**31, *, whole: bool = False) -> None:

@@ -250,7 +250,7 @@ class RecentTraffic:
         client_id: str,
         request: messages.FetchRequest,
         image: MetadataImage,
-        connection: ClientConnection | None = None,
+        connection: ClientConnection,
     ) -> None:
         """Record each partition's fetch offset and parameters, for the report on a failed test."""
         if len(self._readers) >= _TRACKED_MAX:

@@ -377,33 +377,11 @@ class Replayer(Rerunner):
 
 
 class Explorer(Rerunner):
-    """The pytest plugin of `--kafka-explore`. Its arguments are those of `Options`."""
+    """The pytest plugin of `--kafka-explore`."""
 
-    def __init__(
-        self,
-        fixtures_of: Callable[[pytest.Item], dict[str, Any]],
-        budget: int,
-        timeout_s: float,
-        accepted: Sequence[str] = (),
-        scope: Scope | None = None,
-        *,
-        report_path: Path | None = None,
-        is_strict: bool = False,
-        is_verbose: bool = False,
-        file: Path | None = None,
-    ) -> None:
-        super().__init__(fixtures_of, timeout_s)
-        self._options = Options(
-            spelling=PYTEST,
-            scope=scope or Scope(),
-            budget=budget,
-            timeout_s=timeout_s,
-            accepted=accepted,
-            report_path=report_path,
-            is_strict=is_strict,
-            is_verbose=is_verbose,
-            file=file,
-        )
+    def __init__(self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], options: Options) -> None:
+        super().__init__(fixtures_of, options.timeout_s)
+        self._options = options
         self._tests: set[str] = set()
         self._results: dict[str, dict[str, Any]] = {}
 
@@ -560,15 +538,7 @@ def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any)
     options = _given_options(given, None)
     plugin: Rerunner
     if not given.kafka_fault:
-        plugin = Explorer(
-            fixtures_of,
-            options.budget,
-            options.timeout_s,
-            options.accepted,
-            options.scope,
-            is_strict=options.is_strict,
-            file=options.file,
-        )
+        plugin = Explorer(fixtures_of, options)
     elif (fault := Fault.parse(given.kafka_fault)).needs_comparison:
         plugin = Replayer(fixtures_of, fault, options.timeout_s)
     else:

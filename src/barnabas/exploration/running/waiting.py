@@ -86,7 +86,7 @@ class Waiting:
         lasting: Rule | None,
         *,
         follows_lag: bool,
-        on_lag: Callable[[], None] | None = None,
+        on_lag: Callable[[], None] | None,
     ) -> None:
         self._stage, self._may_lag, self._lasting = stage, lagging, lasting
         self._follows_lag, self._on_lag = follows_lag, on_lag
