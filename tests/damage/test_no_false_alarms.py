@@ -170,7 +170,7 @@ def test_a_power_failure_after_delete_records_and_a_startup_raises_no_alarm(worl
         lose_unsynced_writes(world)
     assert world.offset("orders", -2) == 3
     warnings = [one for one in caplog.records if one.levelno >= logging.WARNING]
-    assert [one.getMessage() for one in warnings if one.name != "barnabas.server.settings"] == []
+    assert [one.getMessage() for one in warnings if one.name != "barnabas.config.settings"] == []
     assert "another broker" not in caplog.text
 
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from barnabas.system.cold_reads import ColdReads
     from barnabas.timing.timer_wheel import TimerWheel
 
-_log = logging.getLogger("barnabas.handlers.local_commands")
+_log = logging.getLogger(__name__)
 
 COMMANDS: Final[Mapping[str, str]] = {
     "activity": "activity",

@@ -33,7 +33,7 @@ from barnabas.config.sources import (
     texts_of,
 )
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 _DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
 _CONTAINER: Final = "CONTAINER"

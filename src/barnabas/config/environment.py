@@ -14,7 +14,7 @@ from barnabas.config.java_options import system_properties
 from barnabas.config.policy import unknown_reason
 from barnabas.config.sources import ReadText, SettingsError, SettingSource, Values, read_file
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 _PREFIX: Final = "KAFKA_"
 _BITNAMI_PREFIX: Final = "KAFKA_CFG_"

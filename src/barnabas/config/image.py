@@ -21,7 +21,7 @@ from barnabas.config.listeners import (
 )
 from barnabas.config.sources import BUILT_IN, ReadText, SettingSource, Values, texts_of
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 IMAGE: Final = SettingSource("default of the image")
 

@@ -55,7 +55,7 @@ from barnabas.config.value_types import ConfigValue, value_text
 if TYPE_CHECKING:
     from barnabas.protocol.releases import KafkaRelease
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 SHIPPED: Final[Mapping[str, str]] = {
     "process.roles": "broker,controller",

@@ -35,7 +35,7 @@ from barnabas.replica.fetch import (
     fetch_isolation,
 )
 
-_log = logging.getLogger("barnabas.handlers.api_01_fetch")
+_log = logging.getLogger(__name__)
 
 _FULL_FETCH_EPOCHS = (FINAL_EPOCH, INITIAL_EPOCH)
 _ISOLATION_LEVELS = (0, 1)

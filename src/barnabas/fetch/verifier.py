@@ -23,7 +23,7 @@ from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.region import FileSlice, LeasedFile
 
-_log = logging.getLogger("barnabas.replica.fetch_verifier")
+_log = logging.getLogger(__name__)
 
 CHECKED_ON_LOOP_BYTES_MAX: Final = 128 * 1024
 """Checking a cached slice of this size takes 20 to 40 us, less than a handoff to a worker thread."""

@@ -15,7 +15,7 @@ from barnabas.config.sources import SettingsError, from_file, read_text_file
 from barnabas.security.errors import SecurityConfigError
 from barnabas.system.file_calls import path_of_url
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 Properties = Mapping[str, str]
 

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from barnabas.security.tokens import TokenValidator
     from barnabas.security.unsigned_tokens import UnsignedValidator
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 _BUILT_IN_CLASSES: Final = "org.apache.kafka.common.security."
 _MODULES: Final = {

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from barnabas.quotas.clients import ClientQuotas
     from barnabas.security.authorizer import Authorizer
 
-_log = logging.getLogger("barnabas.server.settings")
+_log = logging.getLogger(__name__)
 
 
 class NodeSecurity:

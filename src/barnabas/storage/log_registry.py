@@ -43,7 +43,7 @@ from barnabas.timing.steps import StepRunner, Steps
 if TYPE_CHECKING:  # imported when a log moves
     from barnabas.storage.log_moves.future_logs import FutureLogs
 
-log = logging.getLogger("barnabas.storage.partition_logs")
+log = logging.getLogger(__name__)
 
 
 class LogRegistry:

@@ -21,6 +21,7 @@ from barnabas.handlers.request_log import LOGGER_NAME
 
 ROOT: Final = "root"
 MODULES: Final = (
+    "barnabas.admin_socket.local_commands",
     "barnabas.base.timeline",
     "barnabas.cluster.admission",
     "barnabas.cluster.isr_changes",
@@ -65,12 +66,12 @@ MODULES: Final = (
     "barnabas.controller.membership",
     "barnabas.server.controller_node",
     "barnabas.fetch.link_limits",
+    "barnabas.fetch.request",
     "barnabas.fetch.service",
+    "barnabas.fetch.verifier",
     "barnabas.handlers.api.streams_topics",
-    "barnabas.handlers.api_01_fetch",
     "barnabas.handlers.authentication",
     "barnabas.handlers.dispatch",
-    "barnabas.handlers.local_commands",
     "barnabas.handlers.request",
     "barnabas.handlers.request_log",
     "barnabas.metadata.metadata_log",
@@ -85,15 +86,19 @@ MODULES: Final = (
     "barnabas.net.request_budget",
     "barnabas.net.stalled_readers",
     "barnabas.net.tls_context",
+    "barnabas.config.derived",
+    "barnabas.config.environment",
+    "barnabas.config.image",
+    "barnabas.config.settings",
     "barnabas.config.sources",
     "barnabas.storage.loading.trust",
     "barnabas.storage.scrub",
     "barnabas.storage.producer_state.limit",
     "barnabas.quotas.clients",
     "barnabas.replica.appends",
-    "barnabas.replica.fetch_verifier",
     "barnabas.replica.hosted_partitions",
     "barnabas.replica.list_offsets",
+    "barnabas.security.java_properties",
     "barnabas.security.sasl.tickets",
     "barnabas.security.tokens",
     "barnabas.server.broker",
@@ -102,7 +107,8 @@ MODULES: Final = (
     "barnabas.server.hidden_settings",
     "barnabas.server.log_moves",
     "barnabas.server.new_history",
-    "barnabas.server.settings",
+    "barnabas.server.sasl_settings",
+    "barnabas.server.security",
     "barnabas.server.slice_errors",
     "barnabas.server.start_directories",
     "barnabas.server.tiering",
@@ -121,7 +127,7 @@ MODULES: Final = (
     "barnabas.storage.log",
     "barnabas.storage.log_manager",
     "barnabas.storage.log_moves.future_logs",
-    "barnabas.storage.partition_logs",
+    "barnabas.storage.log_registry",
     "barnabas.storage.producer_state.states",
     "barnabas.storage.repair.log_repair",
     "barnabas.storage.repair.quarantined",
@@ -138,7 +144,7 @@ MODULES: Final = (
     "barnabas.web.console.download",
     "barnabas.web.metrics_process",
 )
-"""The names of the broker's loggers. Some keep the name of a module that has moved."""
+"""The names of the broker's loggers."""
 
 _LEVELS: Final = {"TRACE": 5, "DEBUG": 10, "INFO": 20, "WARN": 30, "ERROR": 40, "FATAL": 50}
 """Kafka's level names mapped to `logging` levels, which lack TRACE."""
