@@ -42,10 +42,10 @@ class Clone:
     path: Path
 
     @classmethod
-    def at(cls, path: Path) -> "Clone":
-        for name in ("clients", "examples"):
+    def at(cls, path: Path, examples: Path = ROOT / "examples") -> "Clone":
+        for folder in (ROOT / "clients", examples):
             built = shutil.ignore_patterns("node_modules", "target", "__pycache__")
-            shutil.copytree(ROOT / name, path / name, ignore=built)
+            shutil.copytree(folder, path / folder.name, ignore=built)
         for name, (released, cloned) in FROM_CLONE.items():
             file = path / "examples" / name
             file.write_text(re.sub(released, cloned, file.read_text(), flags=re.DOTALL))
