@@ -40,7 +40,6 @@ AREAS_MAX = 3
 """Nobody runs more areas than this for one change."""
 
 OWN_FLAGS = frozenset(("--all", "--extended", "--changed", "--portable", "--prepare"))
-RETIRED_FLAGS = ("--compiled", "--trained")
 
 OPTIONS_WITH_VALUES = (
     "-c", "-k", "-m", "--area", "--basetemp", "--debug", "--deselect", "--ignore", "--ignore-glob",
@@ -193,9 +192,6 @@ TOOLCHAINS = (
 
 
 def main(arguments: list[str]) -> int:
-    for flag in set(arguments).intersection(RETIRED_FLAGS):
-        print(f"tests: {flag} has no effect: there is only one build", flush=True)
-    arguments = [argument for argument in arguments if argument not in RETIRED_FLAGS]
     flags = OWN_FLAGS.intersection(arguments)
     arguments = [argument for argument in arguments if argument not in flags]
     chosen = chosen_paths(arguments)

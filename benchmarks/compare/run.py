@@ -30,14 +30,6 @@ Launcher = Callable[..., brokers.Broker]
 EXIT_BUSY = 3
 BROKERS = ("barnabas", "kafka")
 FULL_RUN = (*WORKLOADS, *(name for name, program in PROGRAMS.items() if not program.runs_on_request))
-FORMER_BROKERS = {"compiled": "barnabas"} | dict.fromkeys(("tansu", "noida", "mock", "sendfile", "nginx"), "")
-FORMER_WORKLOADS = {
-    "small-requests": "headline",
-    "large-fetches": "fetch-path",
-    "many-partitions": "fetch-path",
-    "kafka-tools": "java",
-    "groups": "requests",
-}
 
 
 def main() -> int:
@@ -177,16 +169,12 @@ def write_report(results: Results, should_publish: bool) -> Path:
     return path
 
 
-def names_among(known: Collection[str], former: dict[str, str], text: str) -> list[str]:
-    """Parse comma-separated names, replacing former names by their successors."""
-    chosen = set()
-    for name in text.split(","):
-        if name in former:
-            fate = f"replaced by {former[name]}" if former[name] else "no longer measured"
-            print(f"{name} is {fate}", file=sys.stderr)
-        elif name not in known:
+def names_among(known: Collection[str], text: str) -> list[str]:
+    """Parse comma-separated names, and return them in the order of `known`."""
+    chosen = text.split(",")
+    for name in chosen:
+        if name not in known:
             raise argparse.ArgumentTypeError(f"{name} is not one of {', '.join(known)}")
-        chosen.add(former.get(name, name))
     return [name for name in known if name in chosen]
 
 
@@ -203,10 +191,10 @@ def interpreter(name: str) -> str:
 def parse(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__)
     add = parser.add_argument
-    add("--brokers", type=partial(names_among, BROKERS, FORMER_BROKERS), default=BROKERS)
+    add("--brokers", type=partial(names_among, BROKERS), default=BROKERS)
     add(
         "--workloads",
-        type=partial(names_among, WORKLOADS | PROGRAMS, FORMER_WORKLOADS),
+        type=partial(names_among, WORKLOADS | PROGRAMS),
         help="default: the single-node comparisons; with --resume, what failed or --publish would add",
     )
     add(

@@ -111,12 +111,8 @@ class Plan:
         )
 
 
-def violations_of(plan, folder, *, program=COMMAND, patience_s=TIMEOUT_S):
-    """Run a plan, print the errors that applications saw, and return the violations.
-
-    Args:
-        patience_s: how long clients may make no progress after a restore.
-    """
+def violations_of(plan, folder):
+    """Run a plan, print the errors that applications saw, and return the violations."""
     print(plan)
     rng = random.Random(plan.seed)
     with reserved_port() as registry_port:
@@ -124,12 +120,12 @@ def violations_of(plan, folder, *, program=COMMAND, patience_s=TIMEOUT_S):
             "schema.registry.listener": f"127.0.0.1:{registry_port}"
         }
         with (
-            BarnabasBroker(folder, overrides=overrides, program=program) as broker,
+            BarnabasBroker(folder, overrides=overrides) as broker,
             closing(
                 Applications(folder, broker.bootstrap, rng, has_defaults=plan.has_defaults)
             ) as applications,
         ):
-            run = Run(plan, broker, applications, program, f"http://127.0.0.1:{registry_port}", patience_s)
+            run = Run(plan, broker, applications, f"http://127.0.0.1:{registry_port}")
             run.start_applications()
             run.back_up()
             run.write_lost_history()
@@ -141,10 +137,10 @@ def violations_of(plan, folder, *, program=COMMAND, patience_s=TIMEOUT_S):
 
 
 class Run:
-    def __init__(self, plan, broker, applications, program, registry_url, patience_s):
+    def __init__(self, plan, broker, applications, registry_url):
         self.violations = []
         self.plan, self.broker, self.applications = plan, broker, applications
-        self.program, self.registry_url, self.patience_s = program, registry_url, patience_s
+        self.registry_url = registry_url
         self.ledger = applications.ledger
         self.rng = random.Random(plan.seed)
         self.backup = broker.directory / "backup"
@@ -222,7 +218,7 @@ class Run:
     def back_up(self):
         self.applications.note("backing up")
         self.backed_up_at = time.monotonic()
-        self.call(*self.program, "backup", self.broker.data_dir, self.backup)
+        self.call(*COMMAND, "backup", self.broker.data_dir, self.backup)
 
     def write_lost_history(self):
         self.end_transactions(self.occasional_producers())
@@ -296,7 +292,7 @@ class Run:
             return
         if method == "empty":
             data_dir.mkdir()
-        self.call(*self.program, "restore", self.backup, data_dir)
+        self.call(*COMMAND, "restore", self.backup, data_dir)
 
     def write_new_history(self, number, restore, restarted, lost_ends):
         survivors = self.occasional_producers()
@@ -345,7 +341,7 @@ class Run:
                 one.kind != "skipped" for one in miscopied()
             )
 
-        self.applications.run_until(has_caught_up, self.patience_s, pause_s=0.3)
+        self.applications.run_until(has_caught_up, TIMEOUT_S, pause_s=0.3)
         with Wire(self.broker.port) as wire:
             stored = committed_records(wire)
         self.violations += promises.violations(groups, stored, self.registry_url)

@@ -17,7 +17,7 @@ from barnabas.system.disk import OsDisk, OsFile
 from harness import kafka
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, Cluster
-from harness.releases import release_program
+from harness.releases import PREVIOUS_RELEASE, release_program
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
 from harness.wire import Wire
@@ -217,14 +217,14 @@ def test_the_nodes_of_a_cluster_refuse_and_name_the_procedure(tmp_path, copy):
 
 @slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("reader", ["this", "13dea403", pytest.param("kafka", marks=pytest.mark.java)])
+@pytest.mark.parametrize("reader", ["this", "previous", pytest.param("kafka", marks=pytest.mark.java)])
 def test_other_brokers_open_a_backup_and_remove_the_links_that_two_kills_left(broker, copy, tmp_path, reader):
     take([broker.data_dir], copy)
     with closing(LocalConnection(socket_path(broker.data_dir), 60)) as connection:
         connection.ask("backup_begin")
         broker.kill()
     assert links_in(broker.data_dir)
-    program = release_program(reader, tmp_path / "release") if reader == "13dea403" else None
+    program = release_program(PREVIOUS_RELEASE, tmp_path / "release") if reader == "previous" else None
     overrides = {
         "log.retention.ms": "-1",
         "log.segment.delete.delay.ms": "1",

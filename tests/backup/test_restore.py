@@ -287,16 +287,14 @@ def test_a_reference_to_version_1_of_a_new_subject_resolves(backup, data, tmp_pa
 
 @slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("writer", ["0.10.0", "today"])
-def test_release_0_10_0_and_this_one_honor_each_others_marks(tmp_path, writer):
+def test_the_mark_in_a_backup_of_release_0_10_0_is_honored(tmp_path):
     released, backup = release_program("464e570d", tmp_path / "release"), tmp_path / "backup"
-    writing, reading = (released, COMMAND) if writer == "0.10.0" else (COMMAND, released)
-    with BarnabasBroker(tmp_path, program=writing) as broker, Wire(broker.port) as wire:
+    with BarnabasBroker(tmp_path, program=released) as broker, Wire(broker.port) as wire:
         fill(wire, "t")
-        subprocess.run([*writing, "backup", broker.data_dir, backup], check=True)
-    subprocess.run([*reading, "restore", backup, broker.data_dir], check=True)
+        subprocess.run([*released, "backup", broker.data_dir, backup], check=True)
+    subprocess.run([*COMMAND, "restore", backup, broker.data_dir], check=True)
     for data_dir in (broker.data_dir, backup):
-        with BarnabasBroker(tmp_path, data_dir=data_dir, program=reading) as other, Wire(other.port) as wire:
+        with BarnabasBroker(tmp_path, data_dir=data_dir) as other, Wire(other.port) as wire:
             assert_filled(wire, "t")
     assert broker.log_path.read_text().count("restored from the backup of 20") == 2
 
@@ -383,16 +381,13 @@ def test_a_schema_id_that_the_backup_lacks_is_never_issued_again(tmp_path, has_s
 
 @slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("reader", ["36c4382e", pytest.param("kafka", marks=pytest.mark.java)])
-def test_other_brokers_continue_a_new_history(backup, data, tmp_path, reader):
+@pytest.mark.java
+def test_apache_kafka_continues_a_new_history(backup, data, tmp_path):
     (replaced,) = put(backup, data).replaced
     with ThreadedBroker(data, KEEP) as broker:
         epoch = highest_epoch(broker.broker.image)
     old = contents(data / replaced)
-    if reader == "kafka":
-        other = kafka.running(tmp_path, data_dir=data, overrides={"log.retention.ms": "-1"})
-    else:
-        other = BarnabasBroker(tmp_path, data_dir=data, program=release_program(reader, tmp_path / "release"))
+    other = kafka.running(tmp_path, data_dir=data, overrides={"log.retention.ms": "-1"})
     with other as started, TieredWire(started.port) as wire:
         assert_filled(wire, "t")
         wire.append("t", BATCHES[0])
@@ -404,7 +399,7 @@ def test_other_brokers_continue_a_new_history(backup, data, tmp_path, reader):
 
 @slow
 @pytest.mark.timeout(600)
-def test_a_backup_by_the_previous_release_is_restored_and_marked(tmp_path):
+def test_a_backup_of_release_0_9_0_is_restored_and_marked(tmp_path):
     program, backup = release_program("36c4382e", tmp_path / "release"), tmp_path / "backup"
     with BarnabasBroker(tmp_path, program=program) as broker, Wire(broker.port) as wire:
         fill(wire, "t")

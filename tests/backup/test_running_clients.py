@@ -6,9 +6,8 @@ applications saw. Its directory has each library's log, and all commands and eve
 
 import pytest
 
-from harness.releases import release_program
 from tests.backup.promises import summary_of
-from tests.backup.restore_run import Plan, Restore, violations_of
+from tests.backup.restore_run import Plan, violations_of
 from tests.support.efforts import seeds
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
@@ -19,15 +18,3 @@ def test_what_is_acknowledged_after_a_restore_is_stored_once_delivered_and_decod
     violations = violations_of(Plan.of(seed), tmp_path)
     if violations:
         pytest.fail(summary_of(violations), pytrace=False)
-
-
-@pytest.mark.slow
-def test_release_0_9_0_drops_skips_and_misreads_records_after_a_restore(tmp_path):
-    restore = Restore(
-        ending="kill", method="copy", overtaking="at once", restarted_share=0, killed=(), newcomers_first=True
-    )
-    plan = Plan(seed=0, lost_restarts=("kill",), commit_interval_ms=1000, restores=(restore,))
-    program = release_program("36c4382e", tmp_path / "release")
-    violations = violations_of(plan, tmp_path, program=program, patience_s=15)
-    print(summary_of(violations))
-    assert {"dropped", "skipped", "misread"} <= {violation.kind for violation in violations}

@@ -67,17 +67,6 @@ def test_ci_node_library_and_example_pass_their_tests(clone, node):
     assert " pass 2\n" in clone.shell("node --test node.test.mjs", node)
 
 
-def test_ci_go_programs_that_import_the_library_by_its_former_path_still_build(clone, tmp_path):
-    (tmp_path / "go.mod").write_text("module old\n\ngo 1.22\n")
-    (tmp_path / "old.go").write_text(
-        'package old\nimport "barnabas/barnabastest"\nvar _ = barnabastest.Start\n'
-    )
-    edit = (
-        'go mod edit -require barnabas/barnabastest@v0.0.0 -replace barnabas/barnabastest="$CLONE/clients/go"'
-    )
-    assert clone.shell(f"{edit}; go mod tidy; go vet", tmp_path) == ""
-
-
 def test_the_go_library_and_example_pass_under_the_race_detector(clone, go):
     assert "ok " in clone.shell("go test -race -count=2 ./...", "clients/go")
     assert "ok " in clone.shell("go test -race ./...", "examples/go")

@@ -1,15 +1,12 @@
 """A Java producer goes on with a new leader while its connection to the old one hangs, and retries later."""
 
 import operator
-import sys
 import time
 from contextlib import contextmanager
 
 import pytest
 
-from barnabas.protocol import messages as m
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
-from harness.releases import release_program
 from tests.cluster.client_processes import JavaClients
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History, ViolationError
 
@@ -90,62 +87,3 @@ def test_without_a_gap_an_overtaken_batch_is_stored_but_times_out_and_the_produc
         producing(cluster, TWO_PARTITIONS, {"max.in.flight.requests.per.connection": 2}) as java,
     ):
         end_hang_and_wait_for_timeout(freeze_leader(cluster), java)
-
-
-@pytest.fixture(scope="module")
-def release_0_4(tmp_path_factory):
-    """The `barnabas` command of the release that let idempotent requests overlap on replicated partitions."""
-    return release_program("aee2a7b4", tmp_path_factory.mktemp("release"))
-
-
-def upgrade(cluster, node):
-    node.stop()
-    node.program = [sys.executable, "-m", "barnabas"]
-    node.start()
-    cluster.wait_in_sync()
-
-
-def cluster_of(tmp_path, program):
-    cluster = Cluster(tmp_path, [BARNABAS] * 4, [KAFKA])
-    for node in cluster.brokers.values():
-        node.program = program
-    return cluster
-
-
-def test_a_leader_of_release_0_4_stops_overlapping_requests_once_a_replica_is_upgraded(tmp_path, release_0_4):
-    with cluster_of(tmp_path, release_0_4) as cluster, producing(cluster) as java:
-        upgrade(cluster, cluster.brokers[2])
-        cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
-        frozen = freeze_leader(cluster)
-        assert cluster.leader(TOPIC) is cluster.brokers[2]
-        end_hang(frozen, java)
-        frozen.program = cluster.brokers[2].program
-        frozen.start()
-        for node_id in (3, 4):
-            upgrade(cluster, cluster.brokers[node_id])
-    assert java.errors == []
-
-
-def test_upgrading_the_next_leader_while_one_of_release_0_4_hangs_fails_no_record(tmp_path, release_0_4):
-    with cluster_of(tmp_path, release_0_4) as cluster, producing(cluster) as java:
-        frozen = freeze_leader(cluster)
-        upgrade(cluster, cluster.brokers[2])
-        end_hang(frozen, java)
-    assert java.errors == []
-
-
-def test_a_producer_times_out_and_goes_on_if_all_others_are_upgraded_during_the_hang(tmp_path, release_0_4):
-    """Its five hanging batches are stored and overtaken, as a single one can be on Kafka."""
-
-    def run(cluster):
-        with producing(cluster) as java:
-            frozen = freeze_leader(cluster)
-            for node_id in (2, 3):
-                upgrade(cluster, cluster.brokers[node_id])
-            end_hang_and_wait_for_timeout(frozen, java)
-
-    with (
-        cluster_of(tmp_path, release_0_4) as cluster,
-        pytest.raises(ViolationError, match="reported as failed"),
-    ):
-        run(cluster)

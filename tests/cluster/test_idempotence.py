@@ -107,13 +107,6 @@ def test_requests_to_a_replicated_partition_do_not_overlap_behind_another_reques
         assert stage.values(1) == VALUES[:1]
 
 
-def test_no_broker_registers_the_feature_that_lets_a_leader_of_release_0_4_overlap_requests():
-    with Stage() as stage:
-        assert ["barnabas.old.duplicates" in one.features for one in stage.image.brokers.values()] == [
-            False
-        ] * 3
-
-
 @pytest.mark.parametrize("kind", [JavaProducer, LibrdkafkaProducer])
 def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
     with Stage() as stage, ExitStack() as hanging:

@@ -187,8 +187,8 @@ def test_a_container_that_sets_listeners_needs_a_broker_whatever_starts_it(tmp_p
         broker.communicate(b"\n")
 
 
-def test_the_command_in_the_containerfile_of_0_9_0_installs_the_programs(tmp_path):
-    subprocess.run([sys.executable, "-m", "barnabas._image.links", tmp_path], check=True)
+def test_the_command_in_the_containerfile_installs_the_programs(tmp_path):
+    subprocess.run([sys.executable, "-m", "barnabas.image.links", tmp_path], check=True)
     assert "from barnabas.image.main" in (tmp_path / "opt/barnabas/libexec/entrypoint").read_text()
 
 

@@ -102,14 +102,7 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     yield from json_document(
         {"is_complete": has_all_fetches(services), "shared_clients": sorted(shared)},
         namesakes=([*key, count] for key, count in namesakes.items()),
-        readers=reader_rows(
-            services,
-            clients,
-            topics,
-            asked_for_group,
-            with_transfers=bool(arguments.get("transfers")),
-            with_retransmissions=bool(arguments.get("retransmissions")),
-        ),
+        readers=reader_rows(services, clients, topics, asked_for_group),
         refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),
         partitions=_partition_rows(local, group_id, topics),
     )
@@ -276,24 +269,17 @@ def _count_namesakes(
 
 
 def reader_rows(
-    services: Services,
-    clients: Clients,
-    topics: set[str],
-    asked_for_group: Mapping[str, bool],
-    *,
-    with_transfers: bool = False,
-    with_retransmissions: bool = False,
+    services: Services, clients: Clients, topics: set[str], asked_for_group: Mapping[str, bool]
 ) -> Iterator[Row]:
-    """The commands of earlier releases fail at a field that they do not know, so newer ones are optional."""
     to_wall_ms = _to_wall_ms(services)
     for connection, fetcher in list(services.fetch_history.fetchers.items()):
         host = _host(fetcher.host)
         if (fetcher.client_id, host) not in clients:
             continue
         optional: Row = {}
-        if (transfer := fetcher.transfer()) and with_transfers:
+        if transfer := fetcher.transfer():
             optional["transfer"] = asdict(transfer) | {"began_ms": transfer.began_ms + to_wall_ms}
-        if with_retransmissions and (count := fetcher.unanswered_retransmissions()):
+        if count := fetcher.unanswered_retransmissions():
             optional["unanswered_retransmissions"] = count
         for (topic, number), position in list(fetcher.positions.items()):
             if topic in topics:

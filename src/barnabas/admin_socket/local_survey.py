@@ -118,14 +118,7 @@ def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
             yield b""
     yield from history.json_document(
         {"is_complete": history.has_all_fetches(services)},
-        readers=history.reader_rows(
-            services,
-            clients,
-            set(arguments.get("topics", ())),
-            {},
-            with_transfers=True,
-            with_retransmissions=True,
-        ),
+        readers=history.reader_rows(services, clients, set(arguments.get("topics", ())), {}),
         lookups=(
             (source.group, history.streak_row(services, source, streak, connections))
             for source, streak in list(services.refusals.lookups.items())

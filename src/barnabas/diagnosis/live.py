@@ -77,14 +77,7 @@ class LiveSource:
         return self._ask("group_history", group=group)
 
     def client_history(self, group: str, clients: Sequence[Client], topics: Sequence[str]) -> Histories:
-        return self._ask(
-            "client_history",
-            group=group,
-            clients=clients,
-            topics=topics,
-            transfers=True,
-            retransmissions=True,
-        )
+        return self._ask("client_history", group=group, clients=clients, topics=topics)
 
     def describe(self, group_id: str) -> GroupInfo | None:
         try:

@@ -294,10 +294,12 @@ def test_every_target_names_an_existing_workload_case_and_metric():
         assert metric in WORKLOADS[workload].metrics
 
 
-def test_former_broker_and_workload_names_are_accepted_as_options(capsys):
-    options = parse(["--brokers=compiled,barnabas,nginx", "--workloads=kafka-tools,small-requests"])
+def test_only_known_brokers_and_workloads_can_be_chosen(capsys):
+    options = parse(["--brokers=barnabas", "--workloads=java,headline"])
     assert (options.brokers, options.workloads) == (["barnabas"], ["headline", "java"])
-    assert capsys.readouterr().err.count("nginx is no longer measured") == 1
+    with pytest.raises(SystemExit):
+        parse(["--brokers=barnabas,other"])
+    assert "other is not one of barnabas, kafka" in capsys.readouterr().err
 
 
 @pytest.mark.quick(cases=1)

@@ -138,8 +138,7 @@ def _coordinator_families(groups: Mapping[str, Any]) -> Iterator[Metric]:
         ("barnabas_group_timers", "timers"),
     ):
         yield _METRICS.single(name, groups[field])
-    rebalances = groups.get("streams_rebalances", 0)  # a broker of an earlier release has none
-    yield _METRICS.single(f"{COORDINATOR_PREFIX}streams_group_rebalance_count", rebalances)
+    yield _METRICS.single(f"{COORDINATOR_PREFIX}streams_group_rebalance_count", groups["streams_rebalances"])
     yield _METRICS.single("barnabas_group_load_seconds", groups["load_us"] / 1e6)
 
 
