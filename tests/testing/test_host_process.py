@@ -53,7 +53,7 @@ sys.stderr = sys.stdout
 %s
     os.close(writer)
     assert select.select([reader], [], [], 60)[0], "a broker has inherited the pipe"
-    kafka.brokers[0]._process.send_signal(signal.SIGKILL)  # a crash, after which its socket is broken
+    os.kill(kafka.brokers[0]._process.pid, signal.SIGKILL)  # a crash, after which its socket is broken
     while kafka.brokers[0].is_running:
         pass
 """
@@ -151,8 +151,8 @@ def test_cancelled_async_waits_end_their_threads_and_never_block_the_default_exe
 
     process = broker.brokers[0]._process
     if is_frozen:
-        process.send_signal(signal.SIGSTOP)
+        os.kill(process.pid, signal.SIGSTOP)
     asyncio.run(cancel())
     assert waiting_threads() or not is_frozen
-    process.send_signal(signal.SIGCONT)
+    os.kill(process.pid, signal.SIGCONT)
     wait_while(waiting_threads)

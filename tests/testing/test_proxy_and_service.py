@@ -150,7 +150,8 @@ def test_a_history_has_no_payload(broker, echo, tmp_path):
     trial.finish()
     text = (tmp_path / "history").read_text()
     (event,) = (json.loads(line) for line in text.splitlines() if "target" in line)
-    assert (event["kind"], event["target"], event["count"], "secret" in text) == ("called", "db", 8, False)
+    assert (event["kind"], event["target"], event["size_bytes"]) == ("called", "db", 8)
+    assert "secret" not in text
 
 
 def test_health_checks_and_logins_are_background_and_a_commit_after_a_write_is_not(broker, echo, tmp_path):
@@ -166,7 +167,7 @@ def test_health_checks_and_logins_are_background_and_a_commit_after_a_write_is_n
     converse(b"hello", b"nonce 2", b"INSERT ann", b"COMMIT", b"SELECT 1", b"COMMIT")
     trial.finish()
     calls = History.parse((tmp_path / "history").read_text()).of("called")
-    assert [call.offset for call in calls[4:]] == [0, 0, 1, 2, 0, 0]
+    assert [call.sequence for call in calls[4:]] == [0, 0, 1, 2, 0, 0]
 
 
 CONSUMER = """

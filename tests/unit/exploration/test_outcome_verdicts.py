@@ -1,13 +1,13 @@
 """The verdicts that rest on a service's tables and requests, on constructed and generated histories."""
 
 import random
-from dataclasses import replace
 
 import pytest
 
+from barnabas.exploration.judging.properties.result import Basis
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import Scope, choose, parse_kinds
-from barnabas.exploration.reporting.findings import Outcome, covering, explain
+from barnabas.exploration.reporting.findings import Outcome, accepted_as, covering, explain
 from barnabas.exploration.reporting.summary import Summary
 from barnabas.exploration.running.search import search
 from barnabas.testing.events import Event, parse_event
@@ -267,16 +267,10 @@ def test_the_summary_says_once_how_to_supply_an_outcome():
     assert (line.startswith("not judged: 2 run(s)"), "--observe" in line) == (True, True)
 
 
-def test_a_loss_after_an_early_commit_keeps_its_released_acceptance_and_flags():
+def test_a_loss_after_an_early_commit_is_covered_by_the_acceptance_of_either():
     (found,) = verdicts("fail_call", f"{START}, {A}, fault @, fail b, commit 2, fail b, settled", SINK)
     assert covering(["early_commit", "redelivery"], Fault.parse("fail_call"), found) == {"early_commit"}
-    assert (found.is_from_test, found.broader, found.calls) == (
-        False,
-        ("lost", "early_commit"),
-        {"a", "b", "C"},
-    )
-    other = replace(found, is_habit=True, calls=frozenset("x"))
-    assert (other.is_habit, other.calls, replace(other, is_habit=False).is_habit) == (True, {"x"}, False)
+    assert (found.basis is Basis.FAILED_TEST, set(accepted_as(found))) == (False, {"lost", "early_commit"})
 
 
 def test_an_event_is_stored_with_the_fields_that_are_set():
