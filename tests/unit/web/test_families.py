@@ -93,6 +93,7 @@ GROUPS = {
     "offset_deletions": 1,
     "completed_rebalances": 5,
     "consumer_rebalances": 6,
+    "streams_rebalances": 8,
     "shards": {"Initial": 1, "Loading": 2, "Active": 40, "Failed": 4, "Closed": 0},
     "loads": 7,
     "load_us": 1_500_000,
