@@ -17,6 +17,7 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import OsDisk
 from harness.kafka import ApacheKafka
 from harness.kafka_tools import TOPICS, dump_log, shared_tools
+from tests.support.steps import result_of
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]
 
@@ -73,7 +74,7 @@ def test_apache_kafka_starts_on_our_metadata_and_we_start_on_its(tmp_path: Path)
             ]
         )
     }
-    ours.delete_topics(names=["gone"])
+    result_of(ours.delete_topics_in_steps(["gone"], []))
     assert ours.allocate_producer_ids() == range(1000)
     stop(ours, data)
     metadata = data / "__cluster_metadata-0"
