@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -110,6 +111,11 @@ class Logs:
         log = self.logs.pop(TopicPartition(topic, partition))
         log.move_directory(f"{log.path}.{len(self.aside) + len(self.deleted)}-gone")
         log.abandon()
+
+    def store_topic_id(self, new: Log, then: Callable[[None], None]) -> None:
+        with suppress(ApiError):
+            new.prepare_append()
+        then(None)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
         self.log_start_writes.append([directory.path for directory in changed])

@@ -15,7 +15,7 @@ OPTIONAL = {
     os: "eventfd memfd_create sendfile preadv pwritev fdatasync",
     ctypes: "CDLL",
 }
-ALLOCATING = "pread preadv pwrite pwritev fsync fdatasync ftruncate mkdir rmdir replace unlink utime"
+ALLOCATING = "pread preadv pwrite pwritev ftruncate mkdir rmdir replace unlink utime"
 
 
 def failure(name):

@@ -333,7 +333,7 @@ class ReplicaFetcher:
             return self.following.get(one.key) is one
 
         if not log.topic_id_durable:
-            yield from wait_for(partial(logs.store_topic_id, log, is_wanted))
+            yield from wait_for(partial(logs.store_topic_id, log))
         if log.durability.is_cut_unsynced and is_wanted():
             yield from wait_for(partial(logs.sync_cut, log))
         if not is_wanted() or log.log_end_offset != one.requested:

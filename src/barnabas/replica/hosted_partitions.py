@@ -99,7 +99,7 @@ class LogStore(Protocol):
     def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
         """Sync a log's last truncation to disk on a worker thread, then call back."""
 
-    def store_topic_id(self, new: Log, is_wanted: Callable[[], bool], then: Callable[[None], None]) -> None:
+    def store_topic_id(self, new: Log, then: Callable[[None], None]) -> None:
         """Write partition.metadata durably on a worker thread, then call back."""
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:

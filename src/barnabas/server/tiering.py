@@ -139,6 +139,7 @@ class Tiering:
             lookups=cache(capacity=_LOOKUP_CACHE_BYTES, entries_max=4096),
             store_chunk=lambda content, log_dir: CachedChunk(content, cache_dir or log_dir, page_cache),
             checkpoint_log_starts=self._services.logs.registry.checkpoints.when_log_starts_are_written,
+            write_epochs_of=self._services.logs.registry.checkpoints.write_epochs_of,
             lower_recovery_point=self._services.logs.registry.lower_recovery_point,
             checkpoint_recovery_points=self._services.logs.checkpoint_recovery_points,
             trusts_future_timestamps=self._services.logs.registry.config.trusts_future_timestamps,

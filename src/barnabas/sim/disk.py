@@ -12,6 +12,10 @@ with `sync`, and a directory's entries with `sync_dir`. `crash` uses a seed to d
 
 A completed sync is never lost: disks that ignore flushes are not modelled.
 
+A failed sync of a file or volume behaves as on Linux. The pages that it covered stay readable and count as
+clean, so no later sync stores them unless they are written again. A power loss brings back what the disk had
+there, or zeros. A failed sync of a directory leaves its changes unsynced, as a journal does.
+
 It also simulates a page cache. After `evict`, a blocking read of those pages calls `on_operation` with
 "stall".
 
@@ -19,11 +23,12 @@ Rejected: a real file system with failpoints, which cannot reorder and is too sl
 """
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Protocol
 
 from barnabas.base.clock import Clock
 from barnabas.system.disk import Buffer
+from barnabas.system.file_calls import sync_failure
 
 SPACE_BYTES = 1 << 40
 """The volume size that a MemoryDisk reports."""
@@ -42,7 +47,7 @@ class SeededRandom(Protocol):
 
 
 class _Inode:
-    __slots__ = ("cold_pages", "content", "durable", "locked", "mtime_ms", "pending", "syncs")
+    __slots__ = ("cold_pages", "content", "durable", "locked", "lost_pages", "mtime_ms", "pending", "syncs")
 
     def __init__(self, mtime_ms: int) -> None:
         self.content = bytearray()
@@ -52,6 +57,7 @@ class _Inode:
         self.mtime_ms = mtime_ms
         self.locked = False
         self.cold_pages: set[int] = set()  # not in memory
+        self.lost_pages: set[int] = set()  # a failed sync has left them only in memory
         self.syncs = 0
 
 
@@ -164,15 +170,29 @@ class MemoryFile:
 
     def sync(self) -> None:
         inode = self._use()
-        self._disk.operation("sync", self.path)
+        self._sync("sync", [inode])
         inode.syncs += 1
         _keep_file(inode)
+
+    def _sync(self, what: str, inodes: Iterable[_Inode]) -> None:
+        try:
+            self._disk.operation(what, self.path)
+        except OSError as error:
+            for inode in inodes:
+                _fail_writes(inode)
+            raise sync_failure(error) from None
+
+    def write_again(self, start: int, end: int) -> None:
+        inode = self._use()
+        mtime_ms = inode.mtime_ms
+        self.write_at(start, [inode.content[start:end]])
+        inode.mtime_ms = mtime_ms
 
     def sync_volume(self) -> bool:
         self._use()
         if not self._disk.syncs_volumes:
             return False
-        self._disk.operation("sync_volume", self.path)
+        self._sync("sync_volume", (node for node in self._disk.nodes() if isinstance(node, _Inode)))
         self._disk.keep_all()
         return True
 
@@ -187,8 +207,23 @@ def _pages(position: int, length: int) -> range:
 
 
 def _keep_file(inode: _Inode) -> None:
-    inode.durable = bytearray(inode.content)
+    stored, inode.durable = inode.durable, bytearray(inode.content)
+    if inode.lost_pages:
+        inode.lost_pages -= _dirty_pages(inode)
+        _resize(stored, len(inode.content))
+        for page in inode.lost_pages:
+            lost = slice(page * PAGE_BYTES, (page + 1) * PAGE_BYTES)
+            inode.durable[lost] = stored[lost]
     inode.pending.clear()
+
+
+def _dirty_pages(inode: _Inode) -> set[int]:
+    return {page for position, data in inode.pending if data for page in _pages(position, len(data))}
+
+
+def _fail_writes(inode: _Inode) -> None:
+    inode.lost_pages |= _dirty_pages(inode)
+    inode.pending = [(size, None) for size, data in inode.pending if data is None]
 
 
 def _keep_names(directory: _Directory) -> None:
@@ -233,14 +268,18 @@ class MemoryDisk:
 
     def keep_all(self) -> None:
         """Make all files and directories durable."""
-        left: list[_Inode | _Directory] = [self._root]
-        while left:
-            node = left.pop()
+        for node in self.nodes():
             if isinstance(node, _Directory):
                 _keep_names(node)
-                left.extend(node.entries.values())
             else:
                 _keep_file(node)
+
+    def nodes(self) -> Iterator[_Inode | _Directory]:
+        left: list[_Inode | _Directory] = [self._root]
+        while left:
+            yield (node := left.pop())
+            if isinstance(node, _Directory):
+                left.extend(node.entries.values())
 
     # Look-ups ----------------------------------------------------------------------------------
 
@@ -379,7 +418,7 @@ class MemoryDisk:
         """Simulate a power loss, in which `random` decides which unsynced changes survive.
 
         With `keep_all`, simulate a process crash: every write is kept. Either way, open files and locks are
-        lost, and what survives becomes durable.
+        lost, and what survives becomes durable, except for the pages of a failed sync.
         """
         self.generation += 1
         _crash_directory(self._root, random, keep_all, set())
@@ -405,7 +444,8 @@ def _crash_directory(directory: _Directory, random: SeededRandom, keep_all: bool
 
 def _crash_file(inode: _Inode, random: SeededRandom, keep_all: bool) -> None:
     inode.locked = False
-    if not keep_all and inode.pending:
+    if not keep_all and (inode.pending or inode.lost_pages):
+        inode.lost_pages.clear()
         content = inode.durable
         # Most crashes lose everything or nothing of a file; the mixed ones find the bugs.
         manner = random.randrange(4)
@@ -418,8 +458,7 @@ def _crash_file(inode: _Inode, random: SeededRandom, keep_all: bool) -> None:
             else:
                 _crash_write(content, position, data, fate, random)
         inode.content = bytearray(content)
-    inode.durable = bytearray(inode.content)
-    inode.pending.clear()
+    _keep_file(inode)
 
 
 def _crash_write(content: bytearray, position: int, data: bytes, fate: int, random: SeededRandom) -> None:

@@ -56,7 +56,6 @@ from barnabas.storage.read_trace import LogTrace
 from barnabas.storage.remote_tier import RemoteTier
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
-from barnabas.storage.segment_files import sync_files
 from barnabas.storage.segment_replacement import SegmentReplacement, SegmentReplacer
 from barnabas.storage.segments import Segments
 from barnabas.storage.truncation import LogTruncation
@@ -677,7 +676,7 @@ class Log:
         """Make partition.metadata durable before the first append, with the syncs on a worker thread.
 
         Args:
-            is_wanted: checked after each wait; it must be false once another call has begun.
+            is_wanted: checked after each wait. Calls must not overlap.
         """
         if self.topic_id_durable or self.topic_id is None:
             return
@@ -734,7 +733,7 @@ class Log:
         self.is_idle = False
         end = self.log_end_offset
         base_offset = max(first_offset, end)
-        active, is_synced = self.segments.active, False
+        active = self.segments.active
         if active.base_offset == base_offset:
             # The active segment is empty. Recreate it with the current configs.
             assert active.size == 0, active
@@ -743,16 +742,13 @@ class Log:
             self.segment_factory.trim(active)
             active.seal()
             log_notes.add_segment(self.directory.disk, active, base_offset)
-            is_synced = self.durability.sealed(active, end)
+            self.durability.sealed(active, end)
         segment = self.segment_factory.new(base_offset, self.config)
         self.durability.names_unsynced = True
         self.segments.add(segment)
         self.log_end_offset_metadata = LogOffsetMetadata(end, base_offset, 0)
         self.producers.map_end_offset = base_offset
         self.producers.take_snapshot()
-        if is_synced:  # recovery will not replay the sealed segment
-            sync_files(self.directory.disk, self.producers.paths(base_offset))
-            self.directory.disk.sync_dir(self.path)
         return segment
 
     # Deleting ----------------------------------------------------------------------------------
@@ -898,7 +894,7 @@ class Log:
         for segment in self.segments:
             segment.continue_in(path)
         self._update_paths(path)
-        self.durability.continue_in(directory.path, self.log_end_offset)
+        self.durability.continue_in(self.log_end_offset)
         with suppress(OSError):  # its next use reports the error
             _ = self.segments.active.leased  # only an open file can be written back if it is removed
 
@@ -949,14 +945,13 @@ class Log:
                 self._write_topic_id()
             if with_epochs:
                 self.leader_epochs.persist(self.directory.disk, log_end, replacements)
-            work = self.durability.begin(end, self.producers)
+            work = self.durability.begin(self.directory, end, self.producers)
         except OSError as error:
             raise self.directory.failed(error, f"flushing {self.name}") from error
         if work is None:
             if self.durability.held is not None and end == log_end:
                 self._release(None)
             return None
-        work.directory = self.directory
         if end == log_end:
             work.log_end = self.log_end_offset_metadata
         return work
@@ -970,7 +965,7 @@ class Log:
             is_in_place: the caller has run `LogDirectory.require_in_place` after the syncs.
         """
         work.release()
-        directory = work.directory or self.directory
+        directory = work.directory
         if error is None and not is_in_place:
             # Syncing an open file succeeds even if its directory was removed or unmounted.
             error = directory.absence()

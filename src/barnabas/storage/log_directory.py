@@ -30,6 +30,8 @@ class LogDirectory:
 
     Attributes:
         failed_while: the operation that failed, such as "appending to t-0".
+        sync_failure: the error of a failed sync. Its thread sets this at once, before the event loop learns
+            of it, so that no other sync of the directory counts as a success meanwhile.
         cordoned: it gets no new logs (KIP-1066).
         ignores_case: its volume does not tell names apart by case; known once it is locked.
         log_count: its open logs, maintained by the registry.
@@ -41,13 +43,14 @@ class LogDirectory:
 
     __slots__ = (
         "_identity", "_on_failure", "cordoned", "disk", "failed_while", "failure", "ignores_case",
-        "is_exhausted", "is_full", "log_count", "on_missing_file", "path",
+        "is_exhausted", "is_full", "log_count", "on_missing_file", "path", "sync_failure",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, path: str, on_failure: FailureListener | None = None) -> None:
         self.disk = disk
         self.path = path
         self.failure: OSError | None = None
+        self.sync_failure: OSError | None = None
         self.failed_while = ""
         self.cordoned = False
         self.ignores_case = False

@@ -107,7 +107,9 @@ class LogManager:
         self._topic_id_for = topic_id_for
         self._topic_name_for = topic_name_for
         self._on_directory_failure = on_directory_failure
-        self._flushes = FlushScheduler(run_blocking, self.registry.flush_times)
+        self._flushes = FlushScheduler(
+            run_blocking, self.registry.flush_times, self.registry.checkpoints.write_epochs_later
+        )
         # By path. Open since startup, so that syncfs on one reports every write error.
         self._locks: dict[str, DiskFile] = {}
         self.cleaner: LogCleaner | None = None
@@ -425,7 +427,7 @@ class LogManager:
             clean = durable_logs.close_logs(directory, logs, volume, lambda: self._out_of_time(deadline_ms))
             if directory.online:
                 try:
-                    self.registry.checkpoints.write_all_now(directory, high_watermarks)
+                    self.registry.checkpoints.write_final(directory, high_watermarks)
                     # A marker would vouch for logs that were never opened.
                     clean = clean and not self.registry.checkpoints.unopened_starts[directory.path]
                     clean = clean and directory not in incomplete

@@ -38,7 +38,8 @@ from barnabas.storage.swap_files import is_offset
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import StepRunner, Steps
+from barnabas.timing.shared_work import SharedWork
+from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:  # imported when a log moves
     from barnabas.storage.log_moves.future_logs import FutureLogs
@@ -80,6 +81,7 @@ class LogRegistry:
         self._clock = clock
         self._entropy = entropy
         self._run_syncs = run_syncs
+        self._topic_id_writes = SharedWork(run_syncs)
         self.config = config
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
@@ -310,15 +312,18 @@ class LogRegistry:
 
         self._run_syncs(work.run, done)
 
-    def store_topic_id(self, new: Log, is_wanted: Callable[[], bool], then: Callable[[None], None]) -> None:
-        """Make a log's partition.metadata durable on a sync thread, then call back, even after an error."""
+    def store_topic_id(self, new: Log, then: Callable[[None], None]) -> None:
+        """Make a log's partition.metadata durable on a sync thread, then call back, even after an error.
+
+        Calls that arrive meanwhile share the write, and are called back in order.
+        """
+        key = TopicPartition(new.topic, new.partition)
 
         def steps() -> Steps[None]:
             with suppress(ApiError):
-                yield from new.store_topic_id(is_wanted)
-            then(None)
+                yield from new.store_topic_id(lambda: self.logs.get(key) is new)
 
-        StepRunner(run_blocking=self._run_syncs).run(steps())
+        self._topic_id_writes.run(new, steps, then)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
         return self.checkpoints.logs_of(directory)

@@ -1,7 +1,7 @@
 """The file system interface, injected so that a simulated disk can lose, tear or reorder unsynced writes.
 
 Every write is complete or raises OSError. A shortage of descriptors or kernel memory is not raised: the call
-is retried (see `descriptors`).
+is retried (see `descriptors`). A sync is the exception, and is never retried (see `file_calls.sync`).
 """
 
 import os
@@ -22,6 +22,7 @@ from barnabas.system.volume import sync_volume
 Buffer = bytes | bytearray | memoryview
 
 _IOV_MAX = 1024
+_REWRITE_BYTES = 1 << 20
 _FILE_MODE = 0o644
 TEMPORARY_SUFFIX = ".tmp"
 
@@ -73,7 +74,13 @@ class DiskFile(Protocol):
         """Truncate or zero-extend to `size`."""
 
     def sync(self) -> None:
-        """Make the content and length durable (fdatasync)."""
+        """Make the content and length durable (fdatasync).
+
+        After a failure the unsynced bytes stay readable, but only `write_again` lets a later sync store them.
+        """
+
+    def write_again(self, start: int, end: int) -> None:
+        """Make the next sync store a range, even if an earlier one has failed. The mtime stays."""
 
     def sync_volume(self) -> bool:
         """Make all writes to the file's volume durable, including directory entries (syncfs).
@@ -254,6 +261,14 @@ class OsFile:
     def sync(self) -> None:
         self._call(lambda fd: None if self._entry.is_lost else file_calls.sync(fd, data_only=True))
 
+    def write_again(self, start: int, end: int) -> None:
+        before, buffer = self._call(os.fstat), memoryview(bytearray(min(end - start, _REWRITE_BYTES)))
+        for position in range(start, end, _REWRITE_BYTES):
+            piece = buffer[: end - position]
+            self.write_at(position, [piece[: self.read_into(position, piece)]])
+        with suppress(PermissionError):  # only its owner may
+            retrying(os.utime, self.path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
     def sync_volume(self) -> bool:
         return self._call(sync_volume)
 
@@ -388,14 +403,14 @@ def _mode(path: str) -> int:
 
 
 def rewrite(file: DiskFile, content: bytes) -> None:
-    """Overwrite an open file with this content unless it already has it. Does not sync.
+    """Overwrite an open file with this content. Does not sync.
+
+    Equal content is written too, because after a failed sync it may be only in memory.
 
     It never truncates to zero first, because ext4 then flushes the new content immediately, and recovery
     after a crash does this for each of ten thousand logs.
     """
     size = file.size()
-    if size == len(content) and file.read_at(0, size) == content:
-        return
     if content:
         file.write_at(0, [content])
     if size > len(content):

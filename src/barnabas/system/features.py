@@ -21,7 +21,10 @@ if sys.platform != "win32":
 REFUSED: Final = frozenset(
     (errno.ENOSYS, errno.EPERM, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOTTY, errno.ENOTSOCK)
 )
-"""Errors that mean "not available here" and say nothing about the disk."""
+"""Errors that mean "not available here" and say nothing about the disk. That never holds for a sync."""
+
+NO_DESCRIPTOR: Final = 2**31 - 1
+"""A call that gets this and fails with EBADF exists, and no sandbox refuses it."""
 
 
 def _works(probe: Callable[..., object], *arguments: object) -> bool:
@@ -36,6 +39,15 @@ def _use_vectored_io() -> None:
     with open(os.devnull, "r+b", buffering=0) as null:
         os.preadv(null.fileno(), [bytearray(1)], 0)
         os.pwritev(null.fileno(), [b"\0"], 0)
+
+
+def _use_fdatasync() -> None:
+    """Try it on no file, because an error from a real sync cannot be told from a failure of the disk."""
+    try:
+        os.fdatasync(NO_DESCRIPTOR)
+    except OSError as error:
+        if error.errno != errno.EBADF:
+            raise
 
 
 def _use_cork() -> None:
@@ -77,7 +89,7 @@ HAS_PROC_PATHS: Final = _works(_use_proc, lambda: os.open("/", os.O_PATH))
 HAS_VECTORED_IO: Final = _works(_use_vectored_io)
 HAS_CORK: Final = _works(_use_cork)
 HAS_SENDFILE: Final = hasattr(os, "sendfile")
-HAS_FDATASYNC: Final = hasattr(os, "fdatasync")
+HAS_FDATASYNC: Final = _works(_use_fdatasync)
 
 # Each is 0 where it does not exist.
 MSG_MORE: Final = int(getattr(socket, "MSG_MORE", 0))

@@ -1,5 +1,7 @@
 """File system calls that differ between platforms, each with its fallback."""
 
+import errno
+import logging
 import os
 import select
 import stat
@@ -8,8 +10,10 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 
 from barnabas.system import features
+from barnabas.system.descriptors import SHORTAGES
 
 if sys.platform == "win32":
     from barnabas.system import windows
@@ -38,20 +42,37 @@ else:
 
 SOCKET_PATH_BYTES_MAX = 107 if features.IS_LINUX else 103
 
+_UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS, errno.ENOTTY))
+
+_log = logging.getLogger(__name__)
+
 
 def sync(fd: int, *, data_only: bool = False) -> None:
-    """Make a file or directory durable. On macOS only F_FULLFSYNC also flushes the drive's cache."""
+    """Make a file durable, or raise OSError. Never repeat it: a failed sync drops the writes that it covered.
+
+    Linux reports the failure once, and keeps the pages readable, so a second sync succeeds without them.
+    """
     try:
-        if features.F_FULLFSYNC:
-            fcntl.fcntl(fd, features.F_FULLFSYNC)
-            return
-        if data_only and features.HAS_FDATASYNC:
-            os.fdatasync(fd)
-            return
+        _sync_once(fd, data_only=data_only)
     except OSError as error:
-        if error.errno not in features.REFUSED:
-            raise
-    os.fsync(fd)
+        raise sync_failure(error) from error
+
+
+def sync_failure(error: OSError) -> OSError:
+    """Return the error for a failed sync: EIO in place of any that a caller would retry or ignore."""
+    if error.errno in SHORTAGES or error.errno in features.REFUSED:
+        return OSError(errno.EIO, f"the sync failed: {error.strerror}", error.filename)
+    return error
+
+
+def _sync_once(fd: int, *, data_only: bool) -> None:
+    (os.fdatasync if data_only and features.HAS_FDATASYNC else os.fsync)(fd)
+    if features.F_FULLFSYNC:  # on macOS, only this flushes the drive's cache; network volumes refuse it
+        try:
+            fcntl.fcntl(fd, features.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED:
+                raise
 
 
 def literal(path: str) -> str:
@@ -80,9 +101,37 @@ def sync_directory(path: str) -> None:
         return
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        sync(fd)
+        _sync_once(fd, data_only=False)
+    except OSError as error:
+        if not _cannot_sync_directories(fd, error):
+            raise sync_failure(error) from error
     finally:
         os.close(fd)
+
+
+def _cannot_sync_directories(fd: int, error: OSError) -> bool:
+    """Whether a directory's volume lacks the call.
+
+    Such a volume refuses it again, whereas a failed write is reported only once.
+    """
+    if error.errno not in _UNSUPPORTED:
+        return False
+    try:
+        os.fsync(fd)
+    except OSError as again:
+        if again.errno == error.errno:
+            _warn_of_directories(os.fstat(fd).st_dev, str(error.strerror))
+            return True
+    return False
+
+
+@cache
+def _warn_of_directories(_device: int, reason: str) -> None:
+    _log.warning(
+        "a volume in use cannot sync directories (%s), so its file system decides whether new files survive "
+        "a power failure",
+        reason,
+    )
 
 
 def sync_file(path: str) -> None:

@@ -287,6 +287,9 @@ class OverlayFile:
     def sync(self) -> None:
         """Do nothing: the overlay is not durable."""
 
+    def write_again(self, start: int, end: int) -> None:
+        """Do nothing: the overlay is not durable."""
+
     def sync_volume(self) -> bool:
         return False
 

@@ -4,12 +4,21 @@ For ten thousand changed partitions it replaces about thirty thousand fsyncs, bu
 processes' writes. It is called through libc, because `os.sync` takes no volume and reports no errors.
 """
 
+import errno
 import os
+from typing import Final
 
 from barnabas.system import features
+from barnabas.system.file_calls import sync_failure
 
 _REPORTS_ERRORS_SINCE = (5, 8)
 """Before this Linux version, syncfs returned 0 even after a writeback error."""
+
+_RELIABLE: Final = {0xEF53: "ext4", 0x58465342: "xfs", 0x9123683E: "btrfs", 0x01021994: "tmpfs"}
+"""The file systems on which syncfs is known to work, by their type in statfs(2).
+
+On others it can succeed without effect. It does not reach a FUSE server, and overlayfs hides write errors.
+"""
 
 
 def sync_volume(fd: int) -> bool:
@@ -19,22 +28,26 @@ def sync_volume(fd: int) -> bool:
         fd: writeback errors since it was opened are reported, so one opened at startup misses none.
 
     Returns:
-        False if the system does not support it. Nothing is guaranteed then.
+        False if the system or the file system does not support it. Nothing is guaranteed then.
 
     Raises:
         OSError: writes to the volume may be lost.
     """
-    syncfs = getattr(features.LINUX_LIBC, "syncfs", None)
-    if syncfs is None or kernel_version(os.uname().release) < _REPORTS_ERRORS_SINCE:
+    libc = features.LINUX_LIBC
+    if libc is None or kernel_version(os.uname().release) < _REPORTS_ERRORS_SINCE:
         return False
     import ctypes  # noqa: PLC0415 - optional, and already loaded
 
-    if syncfs(ctypes.c_int(fd)) == 0:
-        return True
-    number = ctypes.get_errno()
-    if number in features.REFUSED:
+    syncfs = getattr(libc, "syncfs", None)
+    if syncfs is None or (syncfs(features.NO_DESCRIPTOR) and ctypes.get_errno() != errno.EBADF):
+        return False  # the C library lacks it, or a sandbox refuses it
+    status = (ctypes.c_long * 32)()  # larger than any struct statfs, whose first field is the type
+    if libc.fstatfs(fd, status) or status[0] & 0xFFFFFFFF not in _RELIABLE:
         return False
-    raise OSError(number, os.strerror(number))
+    if syncfs(fd):
+        number = ctypes.get_errno()
+        raise sync_failure(OSError(number, os.strerror(number)))
+    return True
 
 
 def kernel_version(release: str) -> tuple[int, int]:

@@ -67,6 +67,7 @@ class TieredContext:
     lookups: DownloadCache
     store_chunk: Callable[[Buffer, str], CachedChunk]
     checkpoint_log_starts: Callable[[list[LogDirectory], Callable[[], None]], None]
+    write_epochs_of: Callable[[Log], Steps[None]]
     lower_recovery_point: Callable[[Log, int, Callable[[None], None]], None] = lambda _, __, then: then(None)
     checkpoint_recovery_points: Callable[[], Steps[None]] | None = None
     trusts_future_timestamps: bool = True

@@ -421,6 +421,8 @@ class PartitionTask:
         rules = RetentionRules.at_present(self.context.clock, trusts_future=False)
         # A new follower replicates from the last snapshot on, so those offsets have to be local.
         restorable = last.end_offset if (last := history.last_with_snapshot()) else 0
+        yield from self.context.write_epochs_of(log)
+        self._check()
         limit = min(self.copied_end, restorable, self.replica.high_watermark, log.recovery_point)
         while len(log.segments) > 1 and (end := log.segments.base_offsets[1]) <= limit:
             copy = history.segment_at(end - 1)
@@ -428,7 +430,8 @@ class PartitionTask:
                 0 <= keep_bytes <= log.size - log.segments.first.size or is_old(copy, keep_ms, rules)
             ):
                 return
-            log.leader_epochs.persist(log.directory.disk, end)  # recovery could no longer rebuild them
+            if log.leader_epochs.is_outdated(end):  # recovery could no longer rebuild them
+                return
             log.delete_copied_segment()
             yield None
             self._check()

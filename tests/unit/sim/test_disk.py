@@ -1,12 +1,15 @@
 """The simulated disk behaves as a file system, and a crash may lose unsynced changes."""
 
+import ctypes
+import errno
 import os
 import random
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 
-from barnabas.sim.disk import MemoryDisk
+from barnabas.sim.disk import PAGE_BYTES, MemoryDisk
 from barnabas.system import features
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.volume import kernel_version
@@ -127,15 +130,44 @@ def test_sync_volume_makes_all_files_durable() -> None:
     assert not disk.open("/a/lock").sync_volume()
 
 
+EXT4, FUSE, OVERLAY = 0xEF53, 0x65735546, 0x794C7630
+
+
+def libc_with(monkeypatch, file_system, *, refusal=errno.EBADF, failure=0):
+    """Stand in for the C library, and return the list of the inodes that syncfs gets."""
+    synced = []
+
+    def syncfs(fd):
+        if fd != features.NO_DESCRIPTOR:
+            synced.append(os.fstat(fd).st_ino)
+        number = refusal if fd == features.NO_DESCRIPTOR else failure
+        ctypes.set_errno(number)
+        return -bool(number)
+
+    libc = SimpleNamespace(syncfs=syncfs, fstatfs=lambda _, status: status.__setitem__(0, file_system))
+    monkeypatch.setattr(features, "LINUX_LIBC", libc if file_system else None)
+    monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(release="5.8"))
+    return synced
+
+
 @pytest.mark.parametrize(
-    ("release", "has_call", "is_synced"), [("5.8", True, True), ("5.7", True, False), ("5.8", False, False)]
+    ("release", "file_system", "refusal", "is_synced"),
+    [
+        ("5.8", EXT4, errno.EBADF, True),
+        ("5.7", EXT4, errno.EBADF, False),
+        ("5.8", None, errno.EBADF, False),
+        ("5.8", EXT4, errno.EPERM, False),
+        ("5.8", FUSE, errno.EBADF, False),
+        ("5.8", OVERLAY, errno.EBADF, False),
+    ],
 )
-def test_sync_volume_uses_syncfs_only_where_it_is_supported(
-    tmp_path, monkeypatch, release, has_call, is_synced
+def test_sync_volume_uses_syncfs_only_where_it_is_reliable(
+    tmp_path, monkeypatch, release, file_system, refusal, is_synced
 ) -> None:
-    file, synced = OsDisk().open(str(tmp_path / "f"), create=True), []
-    libc = SimpleNamespace(syncfs=lambda fd: synced.append(os.fstat(fd.value).st_ino) or 0)
-    monkeypatch.setattr(features, "LINUX_LIBC", libc if has_call else None)
+    file, synced = (
+        OsDisk().open(str(tmp_path / "f"), create=True),
+        libc_with(monkeypatch, file_system, refusal=refusal),
+    )
     monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(release=release))
     assert file.sync_volume() is is_synced
     assert synced == [(tmp_path / "f").stat().st_ino] * is_synced
@@ -143,6 +175,50 @@ def test_sync_volume_uses_syncfs_only_where_it_is_supported(
     if is_synced:
         with pytest.raises(OSError, match="Bad file descriptor"):
             file.sync_volume()
+
+
+@pytest.mark.parametrize("failure", [errno.EIO, errno.ENOMEM, errno.EPERM, errno.EINVAL])
+def test_a_failed_syncfs_is_neither_repeated_nor_taken_for_a_missing_call(
+    tmp_path, monkeypatch, failure
+) -> None:
+    synced = libc_with(monkeypatch, EXT4, failure=failure)
+    with closing(OsDisk().open(str(tmp_path / "f"), create=True)) as file, pytest.raises(OSError) as raised:
+        file.sync_volume()
+    assert (raised.value.errno, len(synced)) == (errno.EIO, 1)
+
+
+def fail_one_sync(disk):
+    def fail(what, path):
+        if what.startswith("sync"):
+            disk.on_operation = None
+            raise OSError(errno.EIO, "injected", path)
+
+    disk.on_operation = fail
+
+
+@pytest.mark.parametrize("call", ["sync", "sync_volume"])
+@pytest.mark.parametrize("is_written_again", [False, True])
+def test_the_pages_of_a_failed_sync_stay_readable_and_reach_the_disk_only_if_written_again(
+    call, is_written_again
+):
+    disk, old, new = MemoryDisk(), b"o" * 100, b"n" * (2 * PAGE_BYTES - 100)
+    file = disk.open("/f", create=True)
+    file.write_at(0, [old]), file.sync(), disk.sync_dir("/")
+    file.write_at(100, [new])
+    fail_one_sync(disk)
+    with pytest.raises(OSError, match="injected"):
+        getattr(file, call)()
+    disk.crash(random.Random(0), keep_all=True)
+    file = disk.open("/f")
+    assert file.read_at(0, 1 << 20) == old + new
+    if is_written_again:
+        file.write_again(100, file.size())
+    file.write_at(file.size(), [b"later"])
+    getattr(file, call)()
+    disk.crash(random.Random(0))
+    assert (
+        disk.open("/f").read_at(0, 1 << 20) == old + (new if is_written_again else bytes(len(new))) + b"later"
+    )
 
 
 @pytest.mark.parametrize(

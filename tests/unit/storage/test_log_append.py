@@ -118,18 +118,6 @@ def test_a_clean_shutdown_durably_trims_a_preallocated_segment(batches: int, see
     assert len(harness.content(f"{0:020d}.log")) == (batches + 1) * SIZE
 
 
-@pytest.mark.parametrize("seed", range(6))
-def test_a_segment_below_the_checkpointed_recovery_point_is_durably_trimmed_on_roll(seed: int) -> None:
-    harness = LogHarness(config=config(segment_bytes=5 * SIZE, preallocate=True))
-    log = harness.open()
-    log.append([batch()], leader_epoch=0)
-    log.flush()
-    log.durability.checkpointed_point = log.recovery_point
-    log.roll()
-    lose_power(harness, seed)
-    assert len(harness.content(f"{0:020d}.log")) == SIZE
-
-
 def test_the_log_rolls_when_record_timestamps_span_more_than_segment_ms() -> None:
     log = LogHarness(config=config(segment_ms=1000)).open()
     for late_ms in (0, 1000, 1001):

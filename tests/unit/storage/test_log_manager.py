@@ -82,7 +82,7 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
     assert len(data.records.read()) == 10
     # A topic of the same name starts from nothing, checkpoints included, even after a crash.
     machine.log(manager, batches=1)
-    assert "t 0 7" not in machine.text("/a/recovery-point-offset-checkpoint")
+    assert "t 0 " not in machine.text("/a/recovery-point-offset-checkpoint")
     machine.clock.advance_ms(60_000)
     manager.handle_timer(machine.clock.monotonic_ms())
     assert not [name for name in machine.disk.list_dir("/a") if name.endswith("-delete")]
@@ -98,9 +98,9 @@ def test_the_set_of_deleted_log_names_is_bounded_and_a_new_log_inherits_no_check
     for partition in range(10):
         manager.registry.delete("t", partition)
     assert len(manager.registry.stale.listed) == 3
-    assert "t 9 7" in machine.text("/a/recovery-point-offset-checkpoint")
+    assert "t 9 +6" in machine.text("/a/recovery-point-offset-checkpoint")
     machine.log(manager, partition=9)
-    assert "t 9 7" not in machine.text("/a/recovery-point-offset-checkpoint")
+    assert "t 9 " not in machine.text("/a/recovery-point-offset-checkpoint")
 
 
 def test_startup_keeps_unrelated_directories_and_removes_half_deleted_logs() -> None:
@@ -337,7 +337,7 @@ def test_a_log_that_ends_before_its_recovery_point_stays_offline_and_keeps_that_
     log = machine.log(manager, batches=2)
     manager.flush()
     manager.registry.checkpoints.write_recovery_points()
-    assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 2\n")
+    assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 +1\n")
     path = f"{log.path}/00000000000000000000.log"
     manager.release()
     machine.disk.open(path).truncate(SIZE)
@@ -345,7 +345,7 @@ def test_a_log_that_ends_before_its_recovery_point_stays_offline_and_keeps_that_
         manager = machine.start()
         assert "ends at offset 1, although it was synced up to offset 2" in manager.registry.unopened["t", 0]
         manager.shutdown()
-        assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 2\n")
+        assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 +1\n")
 
 
 def compacted(*directories: str) -> tuple[LogManagerHarness, LogManager]:
@@ -392,7 +392,7 @@ def test_gaps_are_kept_in_a_log_without_a_checkpoint_also_on_the_next_startup() 
     machine, _ = compacted()
     machine.disk.unlink("/a/recovery-point-offset-checkpoint")
     assert end_of(machine) == 7
-    assert machine.text("/a/recovery-point-offset-checkpoint") == "0\n1\nt 0 7\n"
+    assert machine.text("/a/recovery-point-offset-checkpoint") == "0\n1\nt 0 +6\n"
     assert end_of(machine) == 7
 
 

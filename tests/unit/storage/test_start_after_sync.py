@@ -12,7 +12,7 @@ def test_the_start_moves_only_after_an_undisturbed_sync(event):
     machine = CleanerHarness()
     log = machine.log("t")
     machine.append(log, 3)
-    scheduler = FlushScheduler(lambda *sync: machine.syncs.append(sync), DurationHistogram())
+    scheduler = FlushScheduler(lambda *sync: machine.syncs.append(sync), DurationHistogram(), lambda _: None)
     log.advance_log_start_after_sync(1)
     if event == "truncation before":
         log.truncation.truncate_to(2)

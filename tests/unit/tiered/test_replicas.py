@@ -109,6 +109,7 @@ class Node:
             clock=Timeline(world.clock), call_later=world.call_later,
             entropy=SeededEntropy(world.random), tasks=self.steps, copies=self.steps,
             copy_quota=Bucket(), chunks=cache(on_evicted=chunks.CachedChunk.close),
+            write_epochs_of=lambda log: log.leader_epochs.persist_in_steps(log.directory.disk, lambda: True),
             lookups=cache(), checkpoint_log_starts=lambda _, then: then(),
             store_chunk=lambda content, _: chunks.CachedChunk(content, world.cache_dir, PageCache()),
         )  # fmt: skip

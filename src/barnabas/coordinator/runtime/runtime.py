@@ -184,7 +184,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         except ApiError as error:
             failed(error)
             return
-        self._run_in_order(self._run, hosted, operation, reply, failed)
+        self._run_when_writable(self._run, hosted, operation, reply, failed)
 
     def read(
         self,
@@ -243,7 +243,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         except ApiError as error:
             ended(error)
             return
-        self._run_in_order(self._appender.append_marker, hosted, end, ended)
+        self._run_when_writable(self._appender.append_marker, hosted, end, ended)
 
     def active_shards(self) -> Iterator[ShardT]:
         for hosted in self._hosted.values():
@@ -275,6 +275,16 @@ class CoordinatorRuntime(Generic[ShardT]):
     def write_shared(self) -> None:
         """Write the batches that operations share, without waiting for further ones."""
         self._run_in_order(self._appender.write_shared)
+
+    def _run_when_writable(
+        self, run: Callable[..., None], hosted: HostedShard[ShardT], *arguments: Any
+    ) -> None:
+        """Run an operation once a worker thread has synced the topic id, as a log's first append requires."""
+        log = hosted.partition.log
+        if log.topic_id_durable:
+            self._run_in_order(run, hosted, *arguments)
+        else:
+            self._replicas.logs.store_topic_id(log, lambda _: self._run_in_order(run, hosted, *arguments))
 
     def _run_in_order(self, run: Callable[..., None], *arguments: Any) -> None:
         waiting = self._waiting

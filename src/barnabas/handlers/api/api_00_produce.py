@@ -34,7 +34,7 @@ from barnabas.replica.produce import AppendOutcome, AppendPartition, AppendParti
 from barnabas.security.resources import Operation, Resource
 from barnabas.storage.batch_validation import QUICK_BYTES_MAX, SlowValidationError, validate_produced_records
 from barnabas.system.disk import Buffer
-from barnabas.timing.steps import Steps, in_thread
+from barnabas.timing.steps import Steps, gather, in_thread
 
 if TYPE_CHECKING:
     from barnabas.handlers.api.transactional_produce import Admission
@@ -106,18 +106,22 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
     """
     context = pending.context
     services = context.services
-    hosted = services.replicas.partitions
+    hosted, new_logs = services.replicas.partitions, []
     for one in pending.known:
         if is_opened_by_produce(context, one.topic, one.partition):
             hosted.open_if_waiting(one.topic, one.partition)
             yield None
+        partition = hosted.by_name.get((one.topic, one.partition))
+        if partition is not None and not partition.log.topic_id_durable:
+            new_logs.append(partition.log)
+    yield from gather(new_logs, services.replicas.logs.store_topic_id)
+    for one in pending.known:
         partition = hosted.by_name.get((one.topic, one.partition))
         if partition is None:
             continue
         records, rules = one.records, partition.validation_rules()
         version, now_ms = context.api_version, services.clock.wall_ms()
         try:
-            partition.log.prepare_append()
             try:
                 one.validated = validate_produced_records(
                     records, rules, api_version=version, now_ms=now_ms, quickly=True

@@ -134,6 +134,7 @@ MODULES: Final = (
     "barnabas.storage.repair.ranges",
     "barnabas.storage.retention",
     "barnabas.system.descriptors",
+    "barnabas.system.file_calls",
     "barnabas.system.locks",
     "barnabas.tiered.objects",
     "barnabas.tiered.purges",

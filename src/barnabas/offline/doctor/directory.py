@@ -114,7 +114,7 @@ def examine_root(disk: Disk, root: str) -> RootReport:
         path = f"{root}/{name}"
         try:
             offsets = checkpoint_file.read_offsets(disk, path)
-            lines = [f"{key.topic} {key.partition} {offset}" for key, offset in offsets.items()]
+            lines = checkpoint_file.offset_lines(offsets)
             if disk.exists(path) and disk.size(path) and not is_as_written(disk, path, lines):
                 raise CheckpointError("it has an invalid format")
             report.offsets[name] = offsets

@@ -21,6 +21,23 @@ OFFSET_MAX = 2**63 - 1
 LEADER_EPOCH_FILE = "leader-epoch-checkpoint"
 
 
+class OpenPoint(int):
+    """A recovery point inside a segment or at its end, as a running broker checkpoints it.
+
+    The records below it are synced, but the segment's indexes may not be. If the segment rolled at this very
+    offset, a recovery from here would skip it and trust them. So the file has the offset before, at which
+    Apache Kafka and earlier releases start too. It is written with a plus sign, which they accept. The sign
+    says that this offset is synced as well, and it goes when another program rewrites the file.
+    """
+
+    __slots__ = ()
+
+
+def recovery_start(point: int) -> int:
+    """Return the offset from whose segment on a crash recovery scans, given a checkpointed recovery point."""
+    return max(point - isinstance(point, OpenPoint), 0)
+
+
 class CheckpointError(ValueError):
     """The checkpoint file is corrupt."""
 
@@ -76,6 +93,8 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
             key, value = TopicPartition(topic, int(partition)), int(offset)
         except ValueError:
             raise CheckpointError(f"{path} holds the line {line!r}") from None
+        if offset.startswith("+") and path.endswith(RECOVERY_POINT_FILE):
+            value = OpenPoint(value + 1)
         if value > OFFSET_MAX:
             # As a log start offset, this would empty the log and overflow int64.
             raise CheckpointError(f"{path} holds the line {line!r}, whose offset is too large")
@@ -88,4 +107,11 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
 
 
 def write_offsets(disk: Disk, path: str, offsets: Mapping[TopicPartition, int]) -> None:
-    write_lines(disk, path, (f"{key[0]} {key[1]} {offset}" for key, offset in offsets.items()))
+    write_lines(disk, path, offset_lines(offsets))
+
+
+def offset_lines(offsets: Mapping[TopicPartition, int]) -> list[str]:
+    return [
+        f"{key[0]} {key[1]} +{offset - 1}" if type(offset) is OpenPoint else f"{key[0]} {key[1]} {offset}"
+        for key, offset in offsets.items()
+    ]

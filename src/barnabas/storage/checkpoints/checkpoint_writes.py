@@ -9,12 +9,14 @@ deleted one of the same name. An older write on the worker thread cannot overwri
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
+from functools import partial
 
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.file_turns import FileTurns
 from barnabas.system.worker import RunBlocking, run_inline
 
@@ -100,12 +102,13 @@ class CheckpointWrites:
 class _File:
     """One checkpoint file: its newest content and its pending writes."""
 
-    __slots__ = ("content", "path", "turns", "waiting", "writes")
+    __slots__ = ("content", "path", "synced", "turns", "waiting", "writes")
 
     def __init__(self, path: str) -> None:
         self.path = path
         self.turns = FileTurns()
         self.content: tuple[int, Mapping[TopicPartition, int]] = (0, {})
+        self.synced: bytes | None = None
         self.writes: set[int] = set()  # unfinished
         self.waiting: list[tuple[int, Callable[[], None]]] = []
 
@@ -114,8 +117,16 @@ class _File:
         if self.path.endswith(checkpoint_file.LOG_START_OFFSET_FILE):
             self._sync_notes(directory, offsets)
         directory.require_in_place()
-        self.turns.write(number, lambda: checkpoint_file.write_offsets(directory.disk, self.path, offsets))
+        content = checkpoint_file.content_of(checkpoint_file.offset_lines(offsets))
+        self.turns.write(number, partial(self._replace, directory.disk, content))
         return number
+
+    def _replace(self, disk: Disk, content: bytes) -> None:
+        """Write the file durably, unless this run has done so with that content and it is still intact."""
+        if content != self.synced or not _has_content(disk, self.path, content):
+            self.synced = None
+            write_file_durably(disk, self.path, content)
+            self.synced = content
 
     def _sync_notes(self, directory: LogDirectory, starts: Mapping[TopicPartition, int]) -> None:
         """Sync the notes of changed log start offsets: startup suspects a checkpoint that is ahead of one."""
@@ -133,3 +144,9 @@ class _File:
         self.waiting = [entry for entry in self.waiting if written is not None and entry[0] > written]
         for then in ready:
             then()
+
+
+def _has_content(disk: Disk, path: str, content: bytes) -> bool:
+    with suppress(OSError), closing(disk.open_readonly(path)) as file:
+        return file.read_at(0, len(content) + 1) == content
+    return False

@@ -38,16 +38,24 @@ def read_if_there(directory: LogDirectory, name: str) -> dict[TopicPartition, in
         return None
 
 
-def recovery_points(directory: LogDirectory, logs: Mapping[TopicPartition, Log]) -> dict[TopicPartition, int]:
-    """Sync any leader epochs that changed below the logs' recovery points, then return those points.
+def recovery_points(logs: Mapping[TopicPartition, Log]) -> dict[TopicPartition, int]:
+    """Return the recovery points to checkpoint while the logs are open, and note them as checkpointed.
 
-    Recovery rebuilds later epochs from the batches, so a log's first batch costs no sync here.
+    A point does not rise past a leader epoch that is not written yet, which recovery could then not rebuild.
     """
-    for known in logs.values():
-        known.leader_epochs.persist(directory.disk, known.recovery_point)
+    points = {}
+    for key, known in logs.items():
         durability = known.durability
-        durability.checkpointed_point = max(durability.checkpointed_point, durability.recovery_point)
-    return {key: known.recovery_point for key, known in logs.items()}
+        limit = max(durability.checkpointed_point, known.leader_epochs.unwritten_from)
+        point = points[key] = as_open(known, min(durability.recovery_point, limit))
+        durability.checkpointed_point = max(durability.checkpointed_point, int(point))
+    return points
+
+
+def as_open(known: Log, point: int) -> int:
+    """Return a recovery point as an `OpenPoint`, unless it is the base offset of a segment."""
+    segment = known.segments.floor(point)
+    return point if segment is None or segment.base_offset == point else checkpoint_file.OpenPoint(point)
 
 
 def log_starts(

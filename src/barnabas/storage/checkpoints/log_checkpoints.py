@@ -15,7 +15,8 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import StepRunner, Steps, gather
+from barnabas.timing.shared_work import SharedWork
+from barnabas.timing.steps import StepRunner, Steps, gather, wait_for
 
 Offsets = dict[TopicPartition, int]
 Logs = Mapping[TopicPartition, Log]
@@ -43,6 +44,7 @@ class LogCheckpoints:
         self._directories = directories
         self._logs = logs
         self.writes = CheckpointWrites(run_blocking)
+        self._epoch_writes = SharedWork(run_blocking)
         self._awaited_starts: dict[str, list[Callable[[None], None]]] = {}  # callbacks, by directory
         self.unopened_starts: dict[str, dict[TopicPartition, int | None]] = {
             directory.path: {} for directory in directories
@@ -106,21 +108,36 @@ class LogCheckpoints:
         return {key: self.cleaner_offsets[key] for key in here if key in self.cleaner_offsets}
 
     def write_epochs(self) -> Steps[None]:
-        """Sync the changed leader epoch files, one log per step, so that `write_recovery_points` need not.
-
-        Each costs a sync, and one DeleteRecords request can change thousands.
-        """
-        for key in reversed(list(self._logs)):
+        """Write the changed leader epochs of all logs, so that `write_recovery_points` can pass them."""
+        for known in reversed(list(self._logs.values())):
             yield None
-            known = self._logs.get(key)
-            if known is not None and known.directory.online:
-                try:
-                    known.leader_epochs.persist(known.directory.disk, known.recovery_point)
-                except OSError as error:
-                    known.directory.failed(error, f"writing the leader epochs of {known.name}")
+            yield from self.write_epochs_of(known)
+
+    def write_epochs_of(self, known: Log) -> Steps[None]:
+        """Wait for `write_epochs_later`. If the log changes meanwhile, its epochs may stay unwritten."""
+        if known.leader_epochs.is_outdated(known.recovery_point):
+            yield from wait_for(partial(self.write_epochs_later, known))
+
+    def write_epochs_later(self, known: Log, then: Callable[[None], None] | None = None) -> None:
+        """Write a log's leader epochs, with the syncs on a worker thread. A failure fails its directory."""
+        key, epochs, moves = TopicPartition(known.topic, known.partition), known.leader_epochs, known.moves
+        directory = known.directory
+
+        def is_same_log() -> bool:
+            is_open = self._logs.get(key) is known and directory.online
+            return is_open and known.moves == moves and known.leader_epochs is epochs
+
+        def steps() -> Steps[None]:
+            try:
+                if is_same_log():
+                    yield from epochs.persist_in_steps(directory.disk, is_same_log)
+            except OSError as error:
+                directory.failed(error, f"writing the leader epochs of {known.name}")
+
+        self._epoch_writes.run(known, steps, then)
 
     def write_recovery_points(self) -> None:
-        """Schedule a write of all recovery points, after writing the leader epochs that changed."""
+        """Schedule a write of all recovery points. Run `write_epochs` first, or some may not rise."""
         self._each_directory(self._recovery_points, checkpoint_file.RECOVERY_POINT_FILE)
 
     def write_log_starts(self) -> None:
@@ -172,18 +189,24 @@ class LogCheckpoints:
         for directory in self._directories:
             if directory.online:
                 try:
-                    self.write_all_now(directory, marks)
+                    self.write_recovery_points_now(directory)
+                    self._write_others_now(directory, marks)
                 except OSError as error:
                     directory.failed(error, "rewriting the checkpoints")
                     raise
 
-    def write_all_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
-        """Write all checkpoints of a directory before returning. Raises OSError.
+    def write_final(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
+        """Write all checkpoints of a directory whose logs are closed, before returning. Raises OSError.
 
         Args:
             marks: the high watermarks; None leaves that file as it is.
         """
-        self.write_recovery_points_now(directory)
+        points = directory_checkpoints.recovery_points(self.logs_of(directory))
+        closed = self.unopened_points[directory.path] | {key: int(point) for key, point in points.items()}
+        self.writes.write_now(directory, checkpoint_file.RECOVERY_POINT_FILE, closed)
+        self._write_others_now(directory, marks)
+
+    def _write_others_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
         self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, self._log_starts(directory))
         if directory.path in self._cleaned:
             cleaned = self._cleaner_offsets(directory)
@@ -234,11 +257,7 @@ class LogCheckpoints:
                 durability.checkpointed_point = point
             then()
 
-        # No recovery point rises, because that could require a sync of its leader epochs here.
-        points = self.unopened_points[log.directory.path] | {
-            key: min(other.recovery_point, other.durability.checkpointed_point)
-            for key, other in self.logs_of(log.directory).items()
-        }
+        points = self._recovery_points(log.directory)
         self.writes.write_later(log.directory, checkpoint_file.RECOVERY_POINT_FILE, points, written)
 
     def _lower_cleaner_offset(self, log: Log, offset: int) -> None:
@@ -260,7 +279,7 @@ class LogCheckpoints:
                     self.writes.failed(directory, name, error)
 
     def _recovery_points(self, directory: LogDirectory) -> Offsets:
-        points = directory_checkpoints.recovery_points(directory, self.logs_of(directory))
+        points = directory_checkpoints.recovery_points(self.logs_of(directory))
         return self.unopened_points[directory.path] | points
 
     def _log_starts(self, directory: LogDirectory) -> Offsets:

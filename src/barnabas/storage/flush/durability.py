@@ -4,13 +4,15 @@ Crash recovery starts at the recovery point. Everything below it is synced, incl
 segments. A segment can be sealed after its last batch was synced, so the point must not pass its end until
 its indexes are synced too.
 
-Flushes of one log can overlap, so that one a producer waits for does not queue behind a large sealed segment.
-A directory change therefore counts as unsynced until a flush that began after it has succeeded.
+A flush can begin while an earlier one of the log has not finished. A directory change therefore counts as
+unsynced until a flush that began after it has succeeded.
 """
 
 from collections.abc import Callable
+from threading import RLock
 
 from barnabas.storage.flush.work import FlushWork
+from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.states import ProducerStates
 from barnabas.storage.segment import LogSegment
@@ -40,9 +42,9 @@ class Durability:
         "_indexes_unsynced",
         "_names_changed",
         "_names_synced",
-        "_root",
         "_root_unsynced",
         "_segments",
+        "_turn",
         "checkpointed_point",
         "held",
         "is_cut_unsynced",
@@ -57,7 +59,6 @@ class Durability:
         *,
         factory: SegmentFactory,
         segments: Segments,
-        root: str,
         recovery_point: int,
         end_offset: int,
         names_unsynced: bool,
@@ -65,7 +66,7 @@ class Durability:
     ) -> None:
         self._factory = factory
         self._segments = segments
-        self._root = root
+        self._turn = RLock()
         self.recovery_point = recovery_point
         self.checkpointed_point = recovery_point
         self.last_flushed_ms = factory.clock.monotonic_ms()
@@ -97,25 +98,18 @@ class Durability:
         """How many times the log was truncated. If this changes, offsets may have been reused."""
         return self._cuts
 
-    def continue_in(self, root: str, end_offset: int) -> None:
-        """Record a move to a fully synced copy, which ends at `end_offset`, in the log directory `root`."""
-        self._root = root
+    def continue_in(self, end_offset: int) -> None:
+        """Record a move to a fully synced copy in another log directory, which ends at `end_offset`."""
+        self._turn = RLock()  # a sync of the old files may hang
         self.recovery_point = end_offset
         self._indexes_unsynced.clear()
         self._names_synced = self._names_changed
         self._root_unsynced = False
 
-    def sealed(self, segment: LogSegment, end_offset: int) -> bool:
-        """Add a rolled segment to the next flush; if recovery would skip it, sync it now and return True."""
-        if self.checkpointed_point >= end_offset:
-            # Recovery would start after this segment and trust its length and indexes. This is rare, so sync
-            # inline.
-            segment.leased.file.sync()
-            segment.sync_indexes()
-            return True
+    def sealed(self, segment: LogSegment, end_offset: int) -> None:
+        """Add a rolled segment to the next flush. No checkpoint lets recovery skip it: see `OpenPoint`."""
         self.recovery_point = min(self.recovery_point, end_offset - 1)
         self._indexes_unsynced.add(segment.base_offset)
-        return False
 
     def forget(self, segment: LogSegment) -> None:
         """Drop the pending index sync of a segment that is deleted or active again."""
@@ -133,12 +127,13 @@ class Durability:
                 self.on_lowered()
             self.checkpointed_point = min(self.checkpointed_point, self.recovery_point)
 
-    def begin(self, end: int, producers: ProducerStates) -> FlushWork | None:
+    def begin(self, directory: LogDirectory, end: int, producers: ProducerStates) -> FlushWork | None:
         """Return the syncs that make the log durable below `end`; None if none is needed. Raises OSError."""
         if end <= self.recovery_point and not self.names_unsynced:
             return None
         work = FlushWork(
-            disk=self._factory.disk,
+            directory=directory,
+            turn=self._turn,
             now_us=self._factory.clock.monotonic_us,
             up_to_offset=end,
             cuts_before=self._cuts,
@@ -163,7 +158,7 @@ class Durability:
                 work.add_file_paths(producers.paths(first))
             work.add_directory(self._factory.path)
         if self._root_unsynced:
-            work.add_directory(self._root)
+            work.add_directory(directory.path)
         return work
 
     def _add_sealed(self, work: FlushWork, segment: LogSegment, producers: ProducerStates) -> None:

@@ -2,7 +2,7 @@
 
 Each log needs syncs of its segment, indexes, snapshot and directory. For many logs, syncfs replaces them all:
 write what is in memory, sync, rename the replacement files, and sync again. Recovery points move last, so a
-crash in between is like one in `Log.flush`. Where syncfs is missing or reports no errors, each log is synced
+crash in between is like one in `Log.flush`. Where syncfs is missing or unreliable, each log is synced
 separately.
 """
 
@@ -59,6 +59,15 @@ def _never() -> bool:
     return False
 
 
+def _share_its_volume(directory: LogDirectory, logs: Iterable[Log]) -> bool:
+    """Whether no partition's directory is missing, a mount point or a link to another volume."""
+    try:
+        paths = (directory.path, *(known.path for known in logs))
+        return len({directory.disk.identity(path)[0] for path in paths}) == 1
+    except FileNotFoundError:
+        return False
+
+
 def _make_durable(
     directory: LogDirectory,
     logs: list[Log],
@@ -66,10 +75,15 @@ def _make_durable(
     begin: _Begin,
     out_of_time: Callable[[], bool],
 ) -> bool:
+    if directory.sync_failure is not None:  # at shutdown, the thread that met it may have had no callback
+        directory.failed(directory.sync_failure, f"syncing a log in {directory.path}")
+        return False
+    changed = [known for known in logs if not known.is_idle]
     try:
         together = (
             volume is not None
-            and sum(not known.is_idle for known in logs) >= TOGETHER_FROM
+            and len(changed) >= TOGETHER_FROM
+            and _share_its_volume(directory, changed)
             and volume.sync_volume()
         )
     except OSError as error:

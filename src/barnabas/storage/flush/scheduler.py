@@ -1,7 +1,7 @@
 """Background flushes: after a roll, when flush.ms has elapsed, and before superseded records are deleted.
 
 Syncs that appends wait for use other threads (`group_commit.py`), so that they do not queue behind a large
-sealed segment. Both may sync the same log concurrently.
+sealed segment of another log.
 """
 
 import logging
@@ -19,20 +19,24 @@ log = logging.getLogger(__name__)
 
 
 class FlushScheduler:
-    """Flushes logs on a worker thread after a roll or flush.ms, one flush at a time per log."""
+    """Flushes logs on a worker thread after a roll or flush.ms, one flush at a time per log.
 
-    __slots__ = ("_flushing", "_run_blocking", "_times")
+    Args:
+        write_epochs: starts writing a log's leader epochs.
+    """
 
-    def __init__(self, run_blocking: RunBlocking, times: DurationHistogram) -> None:
+    __slots__ = ("_flushing", "_run_blocking", "_times", "_write_epochs")
+
+    def __init__(
+        self, run_blocking: RunBlocking, times: DurationHistogram, write_epochs: Callable[[Log], None]
+    ) -> None:
+        self._write_epochs = write_epochs
         self._run_blocking = run_blocking
         self._times = times
         self._flushing: dict[TopicPartition, FlushWork] = {}
 
     def flush_due_in_steps(self, logs: Mapping[TopicPartition, Log], now_ms: int) -> Steps[None]:
-        """Start flushes of logs whose flush.ms has elapsed, and of sealed segments, to shorten recovery.
-
-        A flush may first sync the log's leader epochs on this thread.
-        """
+        """Start flushes of logs whose flush.ms has elapsed, and of sealed segments, to shorten recovery."""
         for key, known in list(logs.items()):
             if known.is_idle:
                 continue
@@ -41,6 +45,8 @@ class FlushScheduler:
                 continue
             if logs.get(key) is not known:
                 continue  # it was deleted meanwhile
+            if known.leader_epochs.unwritten_from < known.segments.active.base_offset <= known.recovery_point:
+                self._write_epochs(known)  # they help to notice a lost segment, and to prove a repair
             if known.durability.start_after_sync > known.log_start_offset:
                 self._flush_and_advance_start(logs, key)
                 continue
@@ -70,7 +76,7 @@ class FlushScheduler:
         synced: Callable[[], None] = lambda: None,
     ) -> None:
         try:
-            work = flushed.begin_flush(up_to_offset)
+            work = flushed.begin_flush(up_to_offset, with_epochs=False)
             if work is None:
                 synced()
         except ApiError as error:

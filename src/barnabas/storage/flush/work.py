@@ -3,18 +3,26 @@
 `Log.begin_flush` writes pending index entries and collects the files, `run` syncs them without touching the
 log, and `Log.finish_flush` advances the recovery point. So the recovery point never exceeds what was synced,
 however appends and flushes interleave.
+
+Linux reports a write error to only one of the syncs that cover it. So the flushes of a log take turns, and
+once one has failed, so does every later flush in that log directory.
 """
 
+import errno
 from collections.abc import Callable, Iterable
+from threading import RLock
 
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_metadata import LogOffsetMetadata
-from barnabas.system.disk import Disk
+from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.region import LeasedFile
 
 
 class FlushWork:
     """The fsyncs of one flush, which any thread can run. The attributes describe the log when it began.
+
+    Args:
+        turn: held while it runs; the same for all flushes of a log.
 
     Attributes:
         directory: the log directory, which a failure takes offline.
@@ -27,10 +35,10 @@ class FlushWork:
 
     __slots__ = (
         "_directories",
-        "_disk",
         "_files",
         "_now_us",
         "_paths",
+        "_turn",
         "cuts_before",
         "directory",
         "log_end",
@@ -43,18 +51,19 @@ class FlushWork:
     def __init__(
         self,
         *,
-        disk: Disk,
+        directory: LogDirectory,
+        turn: "RLock",
         now_us: Callable[[], int],
         up_to_offset: int,
         cuts_before: int,
         names_before: int,
     ) -> None:
-        self._disk = disk
+        self._turn = turn
         self._now_us = now_us
         self._files: list[LeasedFile] = []
         self._paths: list[str] = []
         self._directories: list[str] = []
-        self.directory: LogDirectory | None = None
+        self.directory = directory
         self.up_to_offset = up_to_offset
         self.log_end: LogOffsetMetadata | None = None
         self.cuts_before = cuts_before
@@ -81,12 +90,26 @@ class FlushWork:
 
     def run(self) -> None:
         """Run the fsyncs, on any thread. On OSError data may be lost: the caller must fail the directory."""
-        began_us = self._now_us()
+        directory = self.directory
+        with self._turn:
+            began_us = self._now_us()
+            try:
+                self._sync_all()
+            except OSError as error:
+                if error.errno not in (errno.ENOENT, *SHORTAGES):  # these come from opening a file
+                    directory.sync_failure = error
+                raise
+        if directory.sync_failure is not None:
+            raise directory.sync_failure
+        self.took_us = self._now_us() - began_us
+
+    def _sync_all(self) -> None:
+        disk = self.directory.disk
         for leased in self._files:
             leased.file.sync()
         for path in self._paths:
             try:
-                file = self._disk.open(path)
+                file = disk.open(path)
             except FileNotFoundError:
                 continue  # deleted or truncated away meanwhile
             try:
@@ -95,10 +118,9 @@ class FlushWork:
                 file.close()
         for directory in self._directories:
             try:
-                self._disk.sync_dir(directory)
+                disk.sync_dir(directory)
             except FileNotFoundError:
                 continue  # the partition was deleted meanwhile
-        self.took_us = self._now_us() - began_us
 
     def try_run(self) -> OSError | None:
         """Do the syncs on this thread, and return any OSError instead of raising it."""

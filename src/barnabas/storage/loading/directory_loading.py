@@ -15,6 +15,7 @@ from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import uuid_text
 from barnabas.storage import log_notes, quarantine
 from barnabas.storage.checkpoints import directory_checkpoints
+from barnabas.storage.checkpoints.checkpoint_file import recovery_start
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.evidence import DirectoryEvidence
@@ -107,7 +108,7 @@ class LoadedDirectory:
         unopened_starts: the checkpointed start offsets of the logs that could not be opened, or None.
         unopened_points, unopened_marks: their checkpointed recovery points and high watermarks.
         high_watermarks, cleaner_offsets: as checkpointed.
-        recovery_points_lowered: a log ends before a recovery point that was checkpointed for another.
+        recovery_points_lowered: a checkpointed recovery point is too high for its log.
         log_starts_lowered: a log starts before its checkpointed start offset.
         misfits: logs that are damaged, or end past their recovery point after a clean shutdown.
         quarantined: logs with quarantine files.
@@ -366,7 +367,11 @@ class DirectoryLoading:
             recovery_point = (evidence.recovery_points or {}).get(key, 0)
             if recovery_point and self.was_clean and opened.log_end_offset != recovery_point:
                 loaded.misfits.add(key)
-            if opened.recovery_point < recovery_point:
+            # The active segment's indexes are not synced, and after a roll, recovery would trust them.
+            is_at_end = recovery_start(recovery_point) >= opened.log_end_offset
+            if opened.recovery_point < recovery_point or (
+                is_at_end and opened.segments.active.size and not opened.is_idle
+            ):
                 loaded.recovery_points_lowered = True
             if opened.log_start_offset < evidence.log_starts.get(key, 0):
                 loaded.log_starts_lowered = True

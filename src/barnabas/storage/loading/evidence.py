@@ -64,8 +64,8 @@ class DirectoryEvidence(NamedTuple):
         is_unbounded = self.recovery_points is None or (self.logs_move and point is None and compacted)
         return Evidence(
             clean=self.clean,
-            scan_from=max(point or 0, 0),
-            known_end=point,
+            scan_from=checkpoint_file.recovery_start(point or 0),
+            known_end=None if point is None else int(point),
             log_start=self.log_starts.get(key, 0),
             high_watermark=self.high_watermarks.get(key, 0),
             compacted=compacted,

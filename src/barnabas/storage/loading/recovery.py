@@ -258,6 +258,7 @@ class OpeningLog:
                     segment.abandon()
                 raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
             start, end = self._carry_out(verdict)
+            self._write_unsynced_again(end)
             self._trust.warn_of_gone(self._segments, self._listed, start)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
             self.problem = verdict.problem
@@ -567,6 +568,20 @@ class OpeningLog:
             self._restore_first_epochs(start)
         return start, end
 
+    def _write_unsynced_again(self, end: int) -> None:
+        """Let the next sync store the batches that are not known to be synced.
+
+        If the last run's sync of them failed, they were read from the page cache, and no sync writes them.
+        """
+        synced_to = self.evidence.known_end or 0
+        if self.evidence.clean and not synced_to:
+            return
+        scanned = set(self._unflushed)
+        for segment in self._segments.from_floor(synced_to) if synced_to < end else ():
+            found = segment.find(synced_to) if segment.base_offset < synced_to else (0, 0)
+            if found is not None and segment.size and segment in scanned:
+                segment.leased.file.write_again(found[0], segment.size)
+
     def _is_followed(self, segment: LogSegment, position: int) -> bool:
         """Whether intact batches follow a flaw. Reordered writes leave that, and so does a failing disk."""
         from barnabas.storage.repair.survey import next_sound_batch  # noqa: PLC0415 - rarely needed
@@ -691,12 +706,13 @@ class OpeningLog:
         point = self.evidence.scan_from
         if self._is_rebuilt and self._unflushed:
             point = min(point, self._unflushed[0].base_offset)
+        elif point >= self._segments.active.base_offset:  # no sealed segment's indexes were rebuilt
+            point = max(point, self.evidence.known_end or 0)
         # Shutdown syncs neither the names nor the topic id of an empty log, so its first append must.
         unsynced = fresh or not clean or not self._segments.size
         durability = Durability(
             factory=self._factory,
             segments=self._segments,
-            root=self._directory.path,
             recovery_point=end if clean else min(point, end),
             end_offset=end,
             names_unsynced=unsynced,

@@ -308,7 +308,7 @@ class LogCleaner:
         if run.is_ended or not (is_dirty or run.is_on_all_replicas or self._coordinator_logs.is_due(run.key)):
             return
         try:
-            work = run.flush = known.begin_flush()
+            work = run.flush = known.begin_flush(with_epochs=False)
             if work is not None:
                 error = yield from self._off_loop(work.run)
                 if run.flush is not work:
@@ -317,7 +317,7 @@ class LogCleaner:
                 known.finish_flush(work, error)
                 if known.recovery_point < run.found.first_uncleanable_offset:
                     return
-            yield from self._registry.checkpoints.write_epochs()  # or `_compact` would sync them all at once
+            yield from self._registry.checkpoints.write_epochs_of(known)
             producers = yield from active_producers(known)
             if run.is_ended or not self._prepare(run, producers):
                 return
@@ -369,6 +369,8 @@ class LogCleaner:
         checkpoints = self._registry.checkpoints
         failures = checkpoints.writes.failures
         checkpoints.write_recovery_points()
+        if run.log.durability.checkpointed_point < run.found.first_uncleanable_offset:
+            return None  # its leader epochs changed while they were written
         error = yield from wait_for(partial(self._run_cleaning, run.work))
         if run.result is None:
             self._failed(run, FailureKind.CRASHED, str(error))

@@ -5,14 +5,15 @@ from collections.abc import Callable
 
 import pytest
 
-from barnabas.storage.checkpoints import checkpoint_file
+from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.checkpoints import checkpoint_file, checkpoint_writes
 from barnabas.storage.checkpoints.checkpoint_writes import WRITES_MAX, CheckpointWrites
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 
 KEY = TopicPartition("t", 0)
 NAME = checkpoint_file.RECOVERY_POINT_FILE
-DIRECTORY = LogDirectory(None, "/logs")  # type: ignore[arg-type]
+DIRECTORY = LogDirectory(MemoryDisk(), "/logs")
 
 
 class Thread:
@@ -35,7 +36,11 @@ class Thread:
 @pytest.fixture
 def written(monkeypatch: pytest.MonkeyPatch) -> list[dict[TopicPartition, int]]:
     found: list[dict[TopicPartition, int]] = []
-    monkeypatch.setattr(checkpoint_file, "write_offsets", lambda disk, path, offsets: found.append(offsets))
+
+    def write(_disk, _path, content):
+        found.append({KEY: int(content.split()[-1])})
+
+    monkeypatch.setattr(checkpoint_writes, "write_file_durably", write)
     return found
 
 
@@ -86,9 +91,9 @@ def test_a_write_that_fails_takes_the_directory_offline(monkeypatch: pytest.Monk
     def fail(*_: object) -> None:
         raise OSError(errno.EIO, "Input/output error")
 
-    monkeypatch.setattr(checkpoint_file, "write_offsets", fail)
+    monkeypatch.setattr(checkpoint_writes, "write_file_durably", fail)
     thread = Thread()
-    directory = LogDirectory(None, "/logs")  # type: ignore[arg-type]
+    directory = LogDirectory(MemoryDisk(), "/logs")
     CheckpointWrites(thread.run).write_later(directory, NAME, {KEY: 1})
     assert directory.online
     thread.work()

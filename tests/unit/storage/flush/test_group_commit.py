@@ -9,9 +9,11 @@ import pytest
 from barnabas.base.timeline import Timeline
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, read_lines, write_offsets
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
+from barnabas.timing.steps import StepRunner
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
@@ -54,6 +56,10 @@ class GroupCommitHarness:
             log.append([batch()], leader_epoch=0)
         return log
 
+    def checkpoint(self) -> None:
+        StepRunner().run(self.manager.checkpoint_recovery_points())
+        end_all(self.others)
+
     def watch(self) -> None:
         self.operations.clear()
         self.disk.on_operation = lambda what, _: self.operations.append(what)
@@ -89,15 +95,45 @@ def test_appends_and_rolls_above_the_checkpointed_recovery_point_do_not_sync_on_
     assert log.durability.held is None
 
 
-def test_a_roll_at_a_checkpointed_recovery_point_syncs_the_indexes_first() -> None:
-    machine = GroupCommitHarness()
+@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("before", ["a checkpoint", "a shutdown", "a crash of another broker"])
+def test_a_roll_at_a_checkpointed_recovery_point_needs_no_sync_to_survive_a_power_loss(before, seed) -> None:
+    machine = GroupCommitHarness(segment_bytes=5 * SIZE, preallocate=True, index_interval_bytes=1)
     log = machine.log(batches=3)
     end_all(machine.syncs)
-    machine.manager.registry.checkpoints.write_recovery_points()
+    if before == "a checkpoint":
+        machine.checkpoint()
+    elif before == "a shutdown":
+        assert machine.manager.shutdown()
+    else:
+        write_offsets(machine.disk, f"/a/{RECOVERY_POINT_FILE}", {("t", 0): 3})
+        machine.disk.crash(random.Random(0), keep_all=True)
+    if before != "a checkpoint":
+        machine.start()
+        log = machine.log()
     machine.watch()
-    log.append([batch()], leader_epoch=0)
-    assert "sync" in machine.operations, "a start would trust the indexes below the point that it is told"
-    assert log.recovery_point == 3
+    log.roll()
+    assert not [what for what in machine.operations if "sync" in what]
+    machine.disk.sync_dir(log.path)  # the new segment's name outlasts the sealed one's indexes
+    machine.disk.crash(random.Random(seed))
+    machine.start()
+    log = machine.log()
+    sealed = log.segments.first
+    assert (sealed.size, sealed.largest_timestamp, log.log_end_offset) == (3 * SIZE, FIRST_TIMESTAMP, 3)
+    assert [sealed.offset_index.lookup(offset)[1] for offset in range(3)] == [0, SIZE, 2 * SIZE]
+
+
+def test_a_running_brokers_checkpoint_still_vouches_for_its_last_batch() -> None:
+    machine = GroupCommitHarness()
+    path = machine.log(batches=3).segments.active.path(".log")
+    end_all(machine.syncs)
+    machine.checkpoint()
+    assert read_lines(machine.disk, f"/a/{RECOVERY_POINT_FILE}") == ["t 0 +2"]
+    machine.disk.open(path).truncate(3 * SIZE - 1)
+    machine.disk.crash(random.Random(0), keep_all=True)
+    machine.start()
+    assert list(machine.manager.registry.unopened) == [("t", 0)], "damage was taken for a torn end"
+    assert machine.disk.size(path) == 3 * SIZE - 1
 
 
 def test_a_roll_at_an_uncheckpointed_recovery_point_lowers_that_point_instead_of_syncing() -> None:

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, write_offsets
+from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, read_offsets, write_offsets
 from barnabas.storage.log_cleaner import selection
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.topic_partition import TopicPartition
@@ -349,18 +349,19 @@ def test_compacted_segments_are_discarded_if_a_shortage_kept_the_recovery_point_
     assert log.segments.size < before[1]
 
 
-def test_the_checkpoint_before_a_compaction_syncs_changed_leader_epochs_in_steps() -> None:
+def test_the_checkpoint_before_a_compaction_neither_writes_nor_passes_the_epochs_of_other_logs() -> None:
     machine = CleanerHarness()
     others = [machine.log(f"other{n}", 1, cleanup_policy=frozenset({"delete"})) for n in range(5)]
     machine.log("t", 40)
     for other in others:
         other.append([build_batch([b"v"])], leader_epoch=1)
         other.durability.recovery_point = other.log_end_offset
-    machine.cleaner._steps = slow_runner(machine._soon.append)
     machine.cleaner.start()
-    unsynced = [len(others)]
     while machine._soon:
         machine._soon.pop(0)()
-        unsynced.append(sum(other.leader_epochs.dirty for other in others))
-    assert sorted(set(unsynced)) == [0, 1, 2, 3, 4, 5]
+    points = read_offsets(machine.disk, f"/a/{RECOVERY_POINT_FILE}")
+    for other in others:
+        assert other.leader_epochs.dirty
+        assert points[other.topic, 0] == other.leader_epochs.unwritten_from < other.recovery_point
+    assert points["t", 0] >= machine.manager.registry.get("t", 0).segments.active.base_offset > 0
     assert machine.cleaned_topics == ["t"]
