@@ -108,7 +108,7 @@ def test_the_fault_option_applies_to_a_broker_that_the_command_starts_through_te
 # Two tests share a broker. The first is correct and restarts it; the second can store a record twice.
 ACROSS_A_RESTART = """
 import confluent_kafka as ck
-from barnabas.testing import KafkaBroker, StartupError
+from barnabas.testing import KafkaBroker
 
 def send(topic, is_idempotent):
     producer = ck.Producer(kafka.confluent_config | {"enable.idempotence": is_idempotent})
@@ -167,7 +167,7 @@ def test_a_fault_is_blamed_for_a_hang_in_a_python_test_with_a_broker_of_its_own(
     assert (done.returncode, "drop_request:Produce: BROKE IT" in done.stdout) == (1, True), done.stdout
 
 
-IN_PYTHON = "from barnabas.testing import KafkaBroker, StartupError\n"
+IN_PYTHON = "from barnabas.testing import KafkaBroker\n"
 
 
 @pytest.mark.repeats(cases=1)
