@@ -101,11 +101,23 @@ def test_the_escapes_that_the_error_for_a_properties_file_advises_are_read(tmp_p
     assert setting(path) == "Zürich"
 
 
-@pytest.mark.parametrize("invisible", ["\ufeff", "\u200b"])
-def test_an_invisible_character_before_a_key_is_refused(tmp_path, invisible):
-    (path := tmp_path / "f").write_text(f"num.partitions=2\n{invisible}broker.rack=a", "utf-8")
-    with pytest.raises(SettingsError, match="line 2 has a byte order mark or a zero-width space"):
+@pytest.mark.parametrize("invisible", ["\ufeff", "\u200b", "\xa0", "\xa0 ", " \xa0 \xa0 "])
+@pytest.mark.parametrize("text", ["num.partitions=2\n{}broker.rack=a", "broker.rack=a\\\r\n{}b"])
+def test_an_invisible_character_at_the_start_of_a_line_is_refused(tmp_path, text, invisible):
+    (path := tmp_path / "f").write_bytes(text.format(invisible).encode())
+    with pytest.raises(SettingsError, match="line 2 has a byte order mark, a zero-width space or a no-break"):
         setting(path)
+
+
+def test_a_zero_width_space_in_a_key_is_refused(tmp_path):
+    (path := tmp_path / "f").write_text("broker.rack\u200b=a", "utf-8")
+    with pytest.raises(SettingsError, match="line 1 has a byte order mark, a zero-width space"):
+        setting(path)
+
+
+def test_a_no_break_space_inside_a_value_or_a_comment_is_read(tmp_path):
+    (path := tmp_path / "f").write_text("#\xa0note\nbroker.rack=a\xa0b", "utf-8")
+    assert setting(path) == "a\xa0b"
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems need file names to be Unicode")

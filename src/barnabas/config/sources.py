@@ -16,6 +16,7 @@ FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _DOTTED_KEY: Final = r"[a-z][a-z0-9_-]*(\.[A-Za-z0-9_-]+)+"
 _SECURITY_PREFIXES: Final = ("sasl.", "ssl.", "super.")
 _SECRET_KEY: Final = r"password|passphrase|secret|secret\.key|jaas\.config|keystore\.key"
+_INVISIBLE: Final = "has a byte order mark, a zero-width space or a no-break space; delete it"
 
 
 class SettingsError(Exception):
@@ -80,6 +81,10 @@ def from_file(
         is_literal: whether a key's value is used as it is, although its bytes are not UTF-8.
     """
     content = read_file(path, read_text, ALL_BUT_NUL)
+    # Java's syntax would take these characters for a key or for part of a value, and lose the setting.
+    for line, text in enumerate(re.split("\r\n?|\n", content), 1):
+        if text.lstrip(" \t\f").startswith(("\ufeff", "\u200b", "\xa0")):
+            raise SettingsError(f"{path}: line {line} {_INVISIBLE}")
     try:
         entries = list(numbered_properties(content))
     except ValueError as error:
@@ -98,7 +103,7 @@ def from_file(
         if re.search("[\udc80-\udcff]", name + text) and not (is_literal and is_literal(name, text)):
             raise SettingsError(f"cannot read {path}: {NotTextError(line)}, or use \\uXXXX escapes")
         if re.search("[\ufeff\u200b]", name):
-            raise SettingsError(f"{path}: line {line} has a byte order mark or a zero-width space; delete it")
+            raise SettingsError(f"{path}: line {line} {_INVISIBLE}")
         if is_key is not None:
             # A line break can separate a secret from its key, so such a line is known only by its number.
             is_stray = not is_key(name) and (
