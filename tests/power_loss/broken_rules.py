@@ -19,7 +19,7 @@ from barnabas.metadata.metadata_log import MetadataLog
 from barnabas.server.coordinators import Coordinators
 from barnabas.sim.disk import MemoryFile
 from barnabas.storage import leader_epochs, partition_metadata
-from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
+from barnabas.storage.checkpoints import checkpoint_file, checkpoint_writes, directory_checkpoints
 from barnabas.storage.compaction import cleaned_segment
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.durability import Durability
@@ -34,6 +34,7 @@ Patches = Iterator[tuple[Any, str, Any]]
 
 DURABLE_WRITERS = (
     checkpoint_file,
+    checkpoint_writes,
     directory_checkpoints,
     leader_epochs,
     partition_metadata,

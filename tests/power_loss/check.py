@@ -189,7 +189,7 @@ class Checker:
         if log.config.compact:
             self._check_compacted(log, batches)
             return
-        bases = {batch.base_offset: number for number, batch in enumerate(written)}
+        bases = {batch.base_offset: number for number, batch in reversed(list(enumerate(written)))}
         first = bases.get(batches[0].base_offset, 0) if batches else 0
         expect(
             [batch.raw for batch in batches] == [b.raw for b in written[first : first + len(batches)]],

@@ -56,7 +56,7 @@ class SimulatedLoop:
         self._stopping_hooks: list[Callable[[], object]] = []
         self.cold_reads: Any = None
         self.listeners: tuple[Any, ...] = ()
-        self.is_stopping = False
+        self.is_stopping = self.must_stop = False
         self.is_holding = False
         self.while_holding: Callable[[], object] = lambda: None
 
@@ -87,6 +87,9 @@ class SimulatedLoop:
         """Treat all requests before the next iteration as having arrived together."""
         self._calls.append(callback)
         return True
+
+    def stop(self, _deadline_ms: int) -> None:
+        self.must_stop = True
 
     def add_stopping_hook(self, callback: Callable[[], object]) -> None:
         self._stopping_hooks.append(callback)
@@ -196,9 +199,6 @@ class SimulatedConnection(SocketlessConnection):
         header = frames.encode_request_header(key, version, correlation_id, self.id)
         self.requests_in_flight = 1
         dispatcher.request_received(self, memoryview(bytearray(header + request.encode(version))))
-
-    def copied(self, parts):
-        """Report no reason to copy file slices."""
 
     def respond(self, parts: list[Any], when_sent: Callable[[], None]) -> None:
         raw = b""

@@ -215,7 +215,7 @@ class PowerLossRun:
 
     def _crash(self, *, stopped: bool) -> None:
         self._break_connections()
-        keep_all = not stopped and not self.random.randrange(4)
+        keep_all = self._keeps_all(stopped=stopped)
         self.trace(f"crash{' of the process only' if keep_all else ''}{' after the stop' if stopped else ''}")
         self.checker.record_written(all_kept=keep_all or stopped)
         disk, marker = self.machine.disk, f"{ROOT}/{CLEAN_SHUTDOWN_FILE}"
@@ -223,6 +223,14 @@ class PowerLossRun:
         self._has_started = False
         self.machine.lose_power(keep_all=keep_all)
         expect(not (is_unmarked and disk.exists(marker)), "the clean shutdown marker has come back")
+
+    def _keeps_all(self, *, stopped: bool) -> bool:
+        """Decide whether only the process dies."""
+        return not stopped and not self.random.randrange(4)
+
+    def is_expected(self, _logged: str) -> bool:
+        """Whether the broker may log this error. With a working disk it may log none."""
+        return False
 
     def _create_first_topics(self) -> None:
         admin = self._administrator

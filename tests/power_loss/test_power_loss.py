@@ -6,8 +6,11 @@ between any two disk operations, including those of startup and shutdown; in a q
 process dies. After each, `check.py` compares the broker's state with what clients were guaranteed.
 """
 
+from unittest import mock
+
 import pytest
 
+from barnabas.sim.disk import MemoryFile
 from tests.fast_path.paths import taking_the_fast_path
 from tests.power_loss.alarms import alarms_of
 from tests.power_loss.broken_rules import RULES, broken
@@ -41,6 +44,18 @@ def test_a_power_loss_that_lost_nothing_raises_no_alarm(seed: int) -> None:
     assert alarms_of(seed) == []
 
 
+@pytest.mark.repeats(cases=10)
+@pytest.mark.quick(cases=4)
+@pytest.mark.parametrize("seed", seeds(25, 400, 2000))
+def test_after_failed_syncs_and_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
+    run_seed(seed, failed_syncs=True)
+
+
+def test_a_recovery_that_relies_on_the_page_cache_is_detected() -> None:
+    with mock.patch.object(MemoryFile, "write_again"), pytest.raises(AssertionError, match="replay:"):
+        run_until_noticed(failed_syncs=True)
+
+
 @pytest.mark.parametrize(
     "rule",
     [
@@ -63,9 +78,9 @@ def test_the_simulation_exercises_the_fast_path() -> None:
             run_seed(seed)
 
 
-def run_until_noticed() -> None:
+def run_until_noticed(**options) -> None:
     for seed in range(SEEDS_UNTIL_NOTICED):
-        run_seed(seed)
+        run_seed(seed, **options)
 
 
 @pytest.mark.slow

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -281,7 +282,8 @@ class Controller:
     def _snapshot(self) -> Steps[None]:
         self._is_snapshotting = True
         try:
-            yield from self._log.write_large_snapshot(self.image)
+            with suppress(ApiError):  # its directory has reported the failure
+                yield from self._log.write_large_snapshot(self.image)
         finally:
             self._is_snapshotting = False
 

@@ -39,6 +39,7 @@ from barnabas.metadata.snapshots import (
 from barnabas.metadata.takeover import check_features, check_first_features, check_image, check_quorum
 from barnabas.protocol import messages
 from barnabas.protocol.control_records import ControlType
+from barnabas.storage import log_notes
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, open_log
 from barnabas.storage.loading.verdict import Evidence
@@ -249,7 +250,12 @@ class MetadataLog:
             topic_id=METADATA_TOPIC_ID,
         )
         try:
+            # The clean shutdown marker outlasts a startup's first appends, so its snapshot proves no sync.
+            noted = log_notes.read_synced(directory.disk, self._path, log_notes.NO_RUN)
+            opening.unproven_from = max(covered, noted.end if noted else 0)
             return open_log(opening).log
+        except OSError as error:
+            raise directory.failed(error, f"reading {self._path}") from error
         except CorruptLogError as error:
             raise MetadataError(
                 f"the metadata log is damaged: {error.reason}; run `barnabas doctor {directory.path} "

@@ -412,6 +412,10 @@ class MemoryDisk:
         inode = self._file(path)
         inode.cold_pages.update(_pages(0, len(inode.content)))
 
+    def has_lost_pages(self, path: str) -> bool:
+        """Whether a failed sync has left parts of a file that no later sync has stored."""
+        return bool(self._file(path).lost_pages)
+
     # Crashing ------------------------------------------------------------------------------------
 
     def crash(self, random: SeededRandom, *, keep_all: bool = False) -> None:

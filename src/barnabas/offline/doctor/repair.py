@@ -596,6 +596,8 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
             names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],
         )
         opening.keeps_start = target.keeps_start
+        if not target.clean:  # the repair may have raised the recovery point
+            opening.unproven_from = (plan.report.evidence or Evidence()).known_end or 0
         log, truncated_bytes, _ = open_log(opening)
         log.close()
     except (ApiError, UnsupportedLogError) as error:

@@ -127,6 +127,7 @@ class OpeningLog:
         evidence: completed by `prepare`.
         stored_topic_id: from partition.metadata; set by `prepare`.
         sound_below: an earlier attempt of this run trusted the segments before this offset.
+        unproven_from: the known end is not proof of a sync from this offset on, or None.
         keeps_start: other replicas follow this log's start, so missing first segments must not move it.
         problem: see `Verdict`; set by `finish`.
         has_lowered_start: segments that were missing are back, and will be served; set by `prepare`.
@@ -171,6 +172,7 @@ class OpeningLog:
         self._expected_topic_id = expected_topic_id
         self.stored_topic_id: bytes | None = None
         self.sound_below, self.keeps_start, self.problem = 0, False, ""
+        self.unproven_from: int | None = None
         self.has_lowered_start = self.has_unwanted_segments = False
         self._missing_start = range(0)
         self._names = names
@@ -568,14 +570,19 @@ class OpeningLog:
             self._restore_first_epochs(start)
         return start, end
 
+    @property
+    def _synced_to(self) -> int:
+        known_end = self.evidence.known_end or 0
+        return known_end if self.unproven_from is None else min(known_end, self.unproven_from)
+
     def _write_unsynced_again(self, end: int) -> None:
         """Let the next sync store the batches that are not known to be synced.
 
         If the last run's sync of them failed, they were read from the page cache, and no sync writes them.
         """
-        synced_to = self.evidence.known_end or 0
-        if self.evidence.clean and not synced_to:
+        if self.evidence.clean and not self.evidence.known_end:
             return
+        synced_to = self._synced_to
         scanned = set(self._unflushed)
         for segment in self._segments.from_floor(synced_to) if synced_to < end else ():
             found = segment.find(synced_to) if segment.base_offset < synced_to else (0, 0)
@@ -707,7 +714,7 @@ class OpeningLog:
         if self._is_rebuilt and self._unflushed:
             point = min(point, self._unflushed[0].base_offset)
         elif point >= self._segments.active.base_offset:  # no sealed segment's indexes were rebuilt
-            point = max(point, self.evidence.known_end or 0)
+            point = max(point, self._synced_to)
         # Shutdown syncs neither the names nor the topic id of an empty log, so its first append must.
         unsynced = fresh or not clean or not self._segments.size
         durability = Durability(
