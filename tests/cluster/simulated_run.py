@@ -4,6 +4,7 @@ A client is a generator. It yields a pause in milliseconds, or a broker and a re
 It stays with a broker until that fails it, so deposed leaders keep receiving requests.
 """
 
+import errno
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
@@ -33,9 +34,9 @@ class Run:
         self.world, self.random, self.history = world, world.random, History()
         self.leaders, self.clients, self.is_over = {}, set(), False
         self.has_crashed, self.backups, self.producers = False, {}, []
-        self.history.syncs_appends = self.random.choice([True, False, False])
-        flush = "1" if self.history.syncs_appends else str(2**63 - 1)
-        request = topic_request(TOPIC, ASSIGNMENT, flush_messages=flush, segment_ms="2000")
+        self.history.syncs_appends = self.random.choice([True, False])
+        flush = {} if self.history.syncs_appends else {"flush_messages": str(2**63 - 1)}
+        request = topic_request(TOPIC, ASSIGNMENT, segment_ms="2000", **flush)
         self.topic_id = world.ask(1, request).topics[0].topic_id
         for key_type in (0, 1):
             world.ask(1, requests.find_coordinator("any", key_type))
@@ -187,6 +188,7 @@ class Run:
         self.has_crashed &= not world.is_in_sync()
         # A replica may lose data only while the controller can trust another, which a crash rules out.
         kinds = ["isolate", "isolate", "cut", "pause", "kill", "stop", "controller", "reassign", "freeze"]
+        kinds += ["failed sync"]
         match kind := self.random.choice(kinds + ([] if self.has_crashed else ["power", "wipe"])):
             case "isolate":
                 self.hold(duration_ms, lambda *ends: victim in ends[:2] and CLIENT not in ends[:2])
@@ -220,7 +222,23 @@ class Run:
         world.loops[leader].paused_until_ms = world.now_ms + SESSION_MS + 300
         world.run_for(SESSION_MS + 400)
 
+    def fail_a_sync(self, victim):
+        """Fail the broker's next sync of a segment, and wait a while for it to stop because of that."""
+        world, disk, loop = self.world, self.world.disks[victim], self.world.loops[victim]
+
+        def fail(what, path):
+            if what == "sync" and path.endswith(".log"):
+                disk.on_operation = None
+                raise OSError(errno.EIO, "injected", path)
+
+        disk.on_operation, until_ms = fail, world.now_ms + 1000
+        world.run_until(lambda: loop.is_stopping or world.now_ms > until_ms)
+        disk.on_operation = None
+
     def restart(self, victim, kind, down_ms):
+        if kind == "failed sync":
+            self.fail_a_sync(victim)
+            kind = "kill"
         self.has_crashed |= kind in ("kill", "power", "wipe")
         if kind == "stop":
             assert self.world.stop(victim), "a broker has exited with an error"

@@ -299,7 +299,7 @@ def test_shutdown_acknowledges_after_the_sync_and_startup_finds_the_record(
     send_produce(waiting)
     scene.wait_for_sync()
     scene.broker.stop()
-    scene.wait_for_sync()  # shutdown runs its own sync
+    eventually(lambda: scene.broker._logs.registry.group_commit._is_stopping, "the shutdown")
     scene.disk.gate.set()
     assert produced(waiting) == (0, 0)
     scene.wait()

@@ -35,6 +35,29 @@ def small_ext4(mount, size_mib, inodes):
     return _mounted(mount, make, ["mount", "-o", "loop", image, mount])
 
 
+@contextmanager
+def thin_ext4(mount, image, size_mib):
+    """Mount a sparse ext4 image, whose writes fail while its own volume is full; or skip the test.
+
+    The journal and the inode tables are allocated, so only new data needs room. Yields a function that mounts
+    it again, which empties the page cache.
+    """
+    with image.open("wb") as file:
+        file.truncate(size_mib << 20)
+    options = "nodiscard,lazy_itable_init=0,lazy_journal_init=0"
+    make, attach = (
+        ["mkfs.ext4", "-qF", "-b4096", "-N2048", "-Jsize=16", "-E", options, image],
+        ["mount", "-o", "loop", image, mount],
+    )
+
+    def remount():
+        subprocess.run(["umount", mount], check=True)
+        subprocess.run(attach, check=True)
+
+    with _mounted(mount, make, attach):
+        yield remount
+
+
 def volume_that_ignores_case(mount):
     """Mount NTFS on a directory, or skip the test. Unlike macOS, it lists every name in lower case."""
     image = mount.with_suffix(".image")
