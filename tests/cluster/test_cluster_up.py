@@ -153,6 +153,30 @@ def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(ho
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("--data-dir {}/kept", 1),
+        ("--data-dir {}/kept --no-sync", 2**63 - 1),
+        ("", 2**63 - 1),
+        ("--override log.flush.interval.messages=1", 1),
+    ],
+)
+def test_cluster_up_syncs_if_its_data_is_kept(home, options, expected):
+    environment = {"HOME": str(home), "TMPDIR": str(home)}
+    with cluster_up(environment, "--controller", "embedded", *options.format(home).split()) as servers:
+        described = CliRunner().invoke(root, ["configs", "describe", "brokers", "1", "--all", "-b", servers])
+    assert re.search(rf"log\.flush\.interval\.messages +{expected} ", described.stdout), described.output
+
+
+def test_cluster_up_refuses_no_sync_with_the_setting_that_it_stands_for():
+    line = ["cluster", "up", "--no-sync", "--override", "log.flush.interval.messages=1"]
+    refused = CliRunner().invoke(root, line)
+    assert refused.exit_code == 2
+    assert "exclude each other" in refused.output
+
+
+@pytest.mark.extended
 def test_brokers_whose_controller_has_died_stop_cleanly_after_one_session(tmp_path):
     with LocalCluster() as cluster:
         cluster.start(tmp_path, EMBEDDED_CONTROLLER, 1, 0, {"broker.session.timeout.ms": "3000"})

@@ -24,6 +24,9 @@ The [configuration guide](../guides/configuration.md) explains how to set them.
 Some broker configs, such as `log.retention.ms`, only set the default of a [topic config](#topic-configs) or a
 [group config](#group-configs). They are listed in that config's row. If a row lists several, the first one
 that is set applies.
+
+`flush.messages` is 1 by default, so records are [synced](../concepts/durability.md) before they are
+acknowledged. `serve --no-sync` and temporary brokers use Apache Kafka's default, 9223372036854775807.
 """
 
 AUTHORIZER_KEYS = ("allow.everyone.if.no.acl.found", "super.users")
@@ -62,7 +65,8 @@ def _row(key: ConfigDefinition) -> str:
     kind = key.type.lower()
     if allowed := _allowed(key):
         kind += f" ({allowed})"
-    default = SHIPPED.get(key.name, key.default_text)
+    broker_name = TOPIC_SYNONYMS[key.name][0][0] if key.name in TOPIC_SYNONYMS else key.name
+    default = SHIPPED.get(broker_name, key.default_text)
     notes = {
         "Dynamic.": _is_dynamic(key),
         "Only in a cluster.": key.status == SINGLE_NODE,

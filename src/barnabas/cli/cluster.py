@@ -41,6 +41,7 @@ from barnabas.client.replication import ClusterStatus, describe_cluster
 from barnabas.client.visibility import Visibility
 from barnabas.config.definitions import broker_definition
 from barnabas.config.policy import unknown_reason
+from barnabas.config.syncing import FLUSH_MESSAGES, NEVER, NO_SYNC_CONFLICT
 from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, LocalCluster
 from barnabas.metadata.image import Endpoint
@@ -86,8 +87,9 @@ def command() -> None:
 @click.option(
     "--data-dir",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Keep the data here. Without it, everything is deleted on exit.",
+    help="Keep the data here. Without it, everything is deleted on exit, and brokers do not wait for syncs.",
 )
+@click.option("--no-sync", is_flag=True, help="Acknowledge records before they are on disk, as Kafka does.")
 @click.option(
     "--port",
     type=click.IntRange(0, 65400),
@@ -97,7 +99,13 @@ def command() -> None:
 )
 @click.option("--override", "overrides", type=KeyValue(), multiple=True, help="A setting for every node.")
 def up(
-    *, brokers: int, controller: str, data_dir: Path | None, port: int, overrides: tuple[tuple[str, str], ...]
+    *,
+    brokers: int,
+    controller: str,
+    data_dir: Path | None,
+    no_sync: bool,
+    port: int,
+    overrides: tuple[tuple[str, str], ...],
 ) -> None:
     """Run one controller and several brokers on this machine until interrupted.
 
@@ -111,6 +119,11 @@ def up(
             raise click.UsageError(
                 f"--override {name}: {'differs for each node' if name in _PER_NODE else unknown_reason(name)}"
             )
+    settings = dict(overrides)
+    if no_sync and FLUSH_MESSAGES in settings:
+        raise click.UsageError(NO_SYNC_CONFLICT)
+    if no_sync or data_dir is None:
+        settings.setdefault(FLUSH_MESSAGES, str(NEVER))
     click.get_current_context().with_resource(termination_as_interrupt())
     try:
         if PLATFORM_WARNING:
@@ -123,7 +136,7 @@ def up(
         )
         with suppress(KeyboardInterrupt), directory_context as directory, LocalCluster() as cluster:
             print_notice(f"starting a controller and {counted(brokers, 'broker')} in {directory}")
-            cluster.start(Path(directory).absolute(), program, brokers, port, dict(overrides))
+            cluster.start(Path(directory).absolute(), program, brokers, port, settings)
             if os.environ.get("BARNABAS_IMAGE") == "1":
                 set_ready_marker("")
             _watch(cluster)

@@ -265,7 +265,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         UsageError: a source cannot be read or is invalid.
     """
     from barnabas.config.settings import load_settings
-    from barnabas.config.sources import BUILT_IN, SettingsError, SettingSource
+    from barnabas.config.sources import BUILT_IN, SettingsError, SettingSource, from_overrides
 
     data_dir = (default_data_dir(os.environ), BUILT_IN)
     if scratch is not None:
@@ -299,7 +299,9 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
             else address_text(*bind_address("--listen", options.listen)),
             container=container,
             data_dir=data_dir,
-            is_temporary=scratch is not None,
+            # An override of log.dirs wins over --ephemeral, and that directory is not removed.
+            is_temporary=scratch is not None and "log.dirs" not in from_overrides(options.overrides),
+            no_sync=options.no_sync,
         )
     except SettingsError as error:
         raise UsageError(str(error)) from error

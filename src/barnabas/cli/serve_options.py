@@ -20,6 +20,7 @@ class ServeOptions:
         metrics: HOST:PORT; None leaves `metrics.listener` to the configuration.
         console, schema_registry: the same for `console.listener` and `schema.registry.listener`.
         ephemeral: keep everything in a temporary directory that is removed at the end.
+        no_sync: sets `log.flush.interval.messages` to Kafka's default.
         testing: allow fault injection and the embedded controller.
         topics: NAME[:PARTITIONS] to create at startup.
         seed: path of a TOML file with topics, records and users to create at startup.
@@ -44,6 +45,7 @@ class ServeOptions:
     container_listener: str | None = None
     schema_registry: str | None = None
     kafka_version: str | None = None
+    no_sync: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,7 +110,15 @@ SERVE_OPTIONS = (
         flag="--ephemeral",
         field="ephemeral",
         metavar=None,
-        help="Keep everything in a temporary directory that is removed at the end.",
+        help="Keep everything in a temporary directory that is removed at the end. Records are acknowledged "
+        "without a sync.",
+    ),
+    OptionSpec(
+        flag="--no-sync",
+        field="no_sync",
+        metavar=None,
+        help="Acknowledge records before they are on disk, as Apache Kafka does. This is faster, but a power "
+        "failure can lose them (log.flush.interval.messages).",
     ),
     OptionSpec(
         flag="--testing",

@@ -49,6 +49,7 @@ from barnabas.config.sources import (
     texts_of,
 )
 from barnabas.config.status import Effect, Status
+from barnabas.config.syncing import FLUSH_MESSAGES, choose_flush_messages
 from barnabas.config.tiered_checks import store_problem
 from barnabas.config.value_types import ConfigValue, value_text
 
@@ -68,8 +69,9 @@ SHIPPED: Final[Mapping[str, str]] = {
     "transaction.state.log.min.isr": "1",
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
+    FLUSH_MESSAGES: "1",
 }
-"""The built-in settings: a single combined node, as in Kafka's own config/server.properties."""
+"""The built-in settings: a single combined node, as in Kafka's own config/server.properties, that syncs."""
 
 IN_MEMORY_PLUGIN: Final = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
 _ASSIGNORS: Final = ("uniform", "range")
@@ -183,6 +185,9 @@ class Settings:
     def is_set(self, name: str) -> bool:
         """Whether any source sets a key, including the built-in settings."""
         return name in self._set
+
+    def source(self, name: str) -> SettingSource:
+        return self._set[name][1] if name in self._set else DEFAULT
 
     @property
     def static_values(self) -> dict[str, str]:
@@ -330,6 +335,7 @@ def load_settings(
     container: tuple[str, int] | None = None,
     data_dir: tuple[str, SettingSource] | None = None,
     is_temporary: bool = False,
+    no_sync: bool = False,
 ) -> Settings:
     """Read all sources, check every key and value, and log what has no effect.
 
@@ -340,7 +346,8 @@ def load_settings(
         listen: HOST:PORT to move the client listener to.
         container: the advertised host and the port of an additional listener on all interfaces.
         data_dir: a literal path and its source. It wins over all but overrides; if BUILT_IN, over nothing.
-        is_temporary: the data is discarded at the end, so a harmful value gets only a warning.
+        is_temporary: the data is discarded at the end, so it is not synced, and a harmful value only warns.
+        no_sync: Kafka's default for `log.flush.interval.messages`, whatever files and variables set.
 
     Raises:
         SettingsError: a file cannot be read, a value is invalid, or a key is refused.
@@ -355,11 +362,10 @@ def load_settings(
     stronger = [*environment.layers(), overridden]
     for source in (*from_files, *stronger):
         values |= source
-    is_default = data_dir is not None and data_dir[1] == BUILT_IN
-    if "log.dirs" in overridden or (is_default and values.keys() & {"log.dirs", "log.dir"}):
+    if "log.dirs" in overridden:
         data_dir = None
-    elif data_dir is not None and is_default and environment.is_image:
-        data_dir = (image.data_dir(data_dir[0], read_text), BUILT_IN)
+    elif data_dir is not None and data_dir[1] == BUILT_IN:
+        data_dir = _default_data_dir(data_dir[0], values, environment, read_text)
     if data_dir is not None:
         values.pop("log.dirs", None)
     provided = derived.resolve_values(values, environ, read_text)
@@ -370,6 +376,7 @@ def load_settings(
     except ListenersError as error:
         raise _listeners_error(error, provided) from None
     _name_assignors(values)
+    choose_flush_messages(values, no_sync=no_sync, is_temporary=is_temporary)
     _check_values(values, provided)
     _raise_internal_segment_bytes(values)
     draft = Settings(values, data_dir=directory)
@@ -397,8 +404,15 @@ def load_settings(
     _check_release(settings)
     _check_statuses(settings.statuses(), values)
     _check_problems(settings, is_temporary=is_temporary)
-    _warn_of_replication_factors(settings)
     return settings
+
+
+def _default_data_dir(
+    path: str, values: Values, environment: Environment, read_text: Callable[[str], str]
+) -> tuple[str, SettingSource] | None:
+    if values.keys() & {"log.dirs", "log.dir"}:
+        return None
+    return image.data_dir(path, read_text) if environment.is_image else path, BUILT_IN
 
 
 def _check_problems(settings: Settings, *, is_temporary: bool) -> None:
@@ -406,6 +420,7 @@ def _check_problems(settings: Settings, *, is_temporary: bool) -> None:
         raise SettingsError("; ".join(harmful))
     for problem in dict.fromkeys(static_problems(settings.static_values)):
         _log.warning("check the configuration: %s", problem)
+    _warn_of_replication_factors(settings)
 
 
 def _warn_of_replication_factors(settings: Settings) -> None:

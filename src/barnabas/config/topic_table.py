@@ -30,7 +30,7 @@ TOPIC_KEYS: tuple[KeyRow, ...] = (
     ("file.delete.delay.ms", LONG, "60000", MEDIUM, "0..", "", APPLIED,
      "How long files of a deleted segment stay on disk."),
     ("flush.messages", LONG, "9223372036854775807", MEDIUM, "1..", "", APPLIED,
-     "Number of records between fsyncs; with 1, every produce is flushed before it is acknowledged."),
+     "Number of records between syncs to disk; with 1, every record is synced before it is acknowledged."),
     ("flush.ms", LONG, "9223372036854775807", MEDIUM, "0..", "", APPLIED,
      "Maximum time before an appended record is flushed."),
     ("follower.replication.throttled.replicas", LIST, "", MEDIUM, "throttled replicas", "", SINGLE_NODE,

@@ -17,6 +17,8 @@ from barnabas.client.errors import error_name
 from barnabas.cluster.envelope import body_of, envelope_of
 from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.remote_controller import RemoteController
+from barnabas.config.definitions import ConfigSource
+from barnabas.config.syncing import FLUSH_MESSAGES
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.routes import ROUTES, Route
 from barnabas.metadata.image import ConfigResourceType
@@ -99,6 +101,7 @@ class AdvertisedApis(Mapping[int, range]):
 def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
     special: dict[int, Serve] = {
         **dict.fromkeys(_CONFIGS, _alter_configs),
+        ApiKey.CREATE_TOPICS: _create_topics,
         ApiKey.CREATE_DELEGATION_TOKEN: _create_token,
         ApiKey.RENEW_DELEGATION_TOKEN: _change_token,
         ApiKey.EXPIRE_DELEGATION_TOKEN: _change_token,
@@ -112,6 +115,27 @@ def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
 
 def _relay(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
     context.respond_encoded((yield from forward(controller, context, request, context.api_version)))
+
+
+def _create_topics(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
+    body = yield from forward(controller, context, request, context.api_version)
+    value, source = controller.broker_configs().value(FLUSH_MESSAGES)
+    correct = partial(_with_flush_messages, body, context.api_version, str(value), source)
+    context.respond_encoded((yield from in_thread(correct)))
+
+
+def _with_flush_messages(body: bytes, version: int, value: str, source: ConfigSource) -> bytes:
+    """Put this broker's default for `flush.messages` into a CreateTopics response.
+
+    A controller reports its own default. That of Apache Kafka would say that the new topic is not synced.
+    """
+    response = messages.CreateTopicsResponse.decode(body, version)
+    for topic in response.topics:
+        for config in topic.configs or ():
+            is_inherited = config.config_source != ConfigSource.TOPIC_CONFIG
+            if config.name == "flush.messages" and is_inherited and config.value != value:
+                config.value, config.config_source = value, source
+    return response.encode(version)
 
 
 def _create_token(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:

@@ -59,6 +59,7 @@ from barnabas.server.log_moves import LogMoves
 from barnabas.server.security import NodeSecurity
 from barnabas.server.slice_errors import SliceErrors
 from barnabas.server.start_directories import StartDirectories
+from barnabas.server.sync_notice import log_syncing
 from barnabas.server.worker_threads import WorkerThreads
 from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -342,6 +343,7 @@ class Broker:
         formatted = plan.log_dirs
         self._log_configs = LogConfigs(self._controller.broker_configs)
         image = self._controller.image
+        log_syncing(settings, self._controller.broker_configs(), image)
         warn_of_invalid(image, image.configs, self._controller.broker_configs())
         self._logs.start(progress)
         self._expiry_hold.check()

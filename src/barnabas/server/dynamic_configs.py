@@ -29,6 +29,7 @@ from barnabas.net.tls_config import CertificateDateError, ClientAuth, TlsConfig,
 from barnabas.server import component_configs as configs
 from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.server.log_moves import LogMoves
+from barnabas.server.sync_notice import log_change
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.storage.log_manager import LogManager
 
@@ -47,6 +48,7 @@ class DynamicConfigs:
     """
 
     __slots__ = (
+        "_applied",
         "_controller",
         "_directory_ids",
         "_listeners",
@@ -84,6 +86,7 @@ class DynamicConfigs:
         self._moves = moves
         self._controller = controller
         self._directory_ids = directory_ids
+        self._applied: Settings | None = None
 
     def changed(self, delta: MetadataDelta, call_soon: Callable[[Callable[[], None]], None]) -> None:
         """Warn of changed configs that have no effect; if a broker config changed, reapply them all.
@@ -134,6 +137,9 @@ class DynamicConfigs:
                 why.rstrip("."),
             )
         now = self.current()
+        if self._applied is not None:
+            log_change(self._applied, now)
+        self._applied = now
         self._reactor.limit_connections(configs.connection_limits(now))
         for name, listener in self._listeners.items():
             self._reactor.limit_listener(

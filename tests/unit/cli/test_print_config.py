@@ -38,7 +38,8 @@ def test_each_value_names_the_file_variable_option_or_default_that_it_came_from(
     assert value_and_source(found["log.retention.hours"]) == ("48", "KAFKA_LOG_RETENTION_HOURS")
     assert value_and_source(found["message.max.bytes"]) == ("99", "--override")
     assert value_and_source(found["listeners"]) == ("PLAINTEXT://127.0.0.1:1", "--listen")
-    assert value_and_source(found["log.flush.interval.messages"])[1] == "default"
+    assert value_and_source(found["log.flush.interval.ms"])[1] == "default"
+    assert value_and_source(found["log.flush.interval.messages"]) == ("1", "default of this broker")
     assert value_and_source(found["node.id"]) == ("1", "default of this broker")
 
 
