@@ -23,6 +23,11 @@ RETRIABLE = {
 }  # fmt: skip
 
 
+def is_retriable(world, code):
+    """Real clients retry KAFKA_STORAGE_ERROR too, but no broker may return it while every disk works."""
+    return code in RETRIABLE or (code == E.KAFKA_STORAGE_ERROR and world.has_failed_sync)
+
+
 class RefusedError(Exception):
     """A request failed with a non-retriable error; the argument is its code."""
 
@@ -86,7 +91,7 @@ class Producer:
             self.overtaken.append(sequence)
             self.acknowledged.add((self.partition, None, self._value(sequence)))  # it must be stored
             del self.pending[sequence]
-        elif code in RETRIABLE or (code is E.OUT_OF_ORDER_SEQUENCE_NUMBER and not was_oldest):
+        elif is_retriable(self.world, code) or (code is E.OUT_OF_ORDER_SEQUENCE_NUMBER and not was_oldest):
             self.resume_ms = self.world.now_ms + RETRY_BACKOFF_MS
         else:
             raise RefusedError(code)

@@ -20,7 +20,7 @@ from harness.batches import build_batch
 from harness.cluster import CLUSTER_ID, topic_request
 from tests.cluster import requests
 from tests.cluster.history import ASSIGNMENT, PARTITIONS, TOPIC, History, Transaction
-from tests.cluster.simulated_producers import RETRIABLE, JavaProducer, LibrdkafkaProducer, RefusedError
+from tests.cluster.simulated_producers import JavaProducer, LibrdkafkaProducer, RefusedError, is_retriable
 from tests.cluster.simulator import CLIENT, CONTROLLER, EVERY_CONTROLLER, SESSION_MS, ClusterSimulator
 
 FAULTS_PER_SEED = 6
@@ -68,7 +68,7 @@ class Run:
     def once(self, partition, request):
         """Send a request to the presumed leader; return the result, or None if it must be retried."""
         found = yield self.leaders.get(partition, 1), request
-        if found is None or found.error_code in RETRIABLE:
+        if found is None or is_retriable(self.world, found.error_code):
             known = self.world.image.partition(*partition)
             self.leaders[partition] = known.leader if known else -1
             return None
@@ -187,8 +187,18 @@ class Run:
         world, victim, duration_ms = self.world, self.random.randint(1, 3), self.random.randrange(2500)
         self.has_crashed &= not world.is_in_sync()
         # A replica may lose data only while the controller can trust another, which a crash rules out.
-        kinds = ["isolate", "isolate", "cut", "pause", "kill", "stop", "controller", "reassign", "freeze"]
-        kinds += ["failed sync"]
+        kinds = [
+            "isolate",
+            "isolate",
+            "cut",
+            "pause",
+            "kill",
+            "stop",
+            "controller",
+            "reassign",
+            "freeze",
+            "failed sync",
+        ]
         match kind := self.random.choice(kinds + ([] if self.has_crashed else ["power", "wipe"])):
             case "isolate":
                 self.hold(duration_ms, lambda *ends: victim in ends[:2] and CLIENT not in ends[:2])
@@ -228,7 +238,7 @@ class Run:
 
         def fail(what, path):
             if what == "sync" and path.endswith(".log"):
-                disk.on_operation = None
+                disk.on_operation, world.has_failed_sync = None, True
                 raise OSError(errno.EIO, "injected", path)
 
         disk.on_operation, until_ms = fail, world.now_ms + 1000

@@ -306,6 +306,7 @@ class ClusterSimulator(ExitStack):
         self.random, self.clock, self.now_ms = random.Random(seed), ManualClock(), 0
         self.settings = SETTINGS | {name.replace("_", "."): value for name, value in overrides.items()}
         self.loss = self.stalls = 0
+        self.has_failed_sync = False
         self.loops, self.brokers, self.disks, self.holds = {}, {}, {}, []
         self.client = Loop(self, CLIENT, TimerWheel(0))
         self.controller = self.stranger = None

@@ -25,7 +25,7 @@ bytes with acknowledged records in them, so tests/damage/test_true_alarms.py req
 
 
 class DurableRun(PowerLossRun):
-    """A run with log.flush.interval.messages=1, which `doctor` examines before and after each startup."""
+    """A run with the default flush settings, which `doctor` examines before and after each startup."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed, durable=True)

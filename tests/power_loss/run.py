@@ -47,7 +47,7 @@ class PowerLossRun:
     """The machine, clients and checker of one seed.
 
     Attributes:
-        internal_durable: the broker's default is flush.messages=1, so internal topics are durable too.
+        internal_durable: the broker keeps its default of flush.messages=1, so internal topics are durable.
         topics: includes deleted ones.
         story: the trace that a failure prints.
     """
@@ -106,8 +106,8 @@ class PowerLossRun:
             "log.cleaner.backoff.ms": draw(("300", "5000")),
             "log.cleaner.dedupe.buffer.size": "1048576",
         }
-        if self.internal_durable:
-            overrides["log.flush.interval.messages"] = "1"
+        if not self.internal_durable:
+            overrides["log.flush.interval.messages"] = str(2**63 - 1)
         return load_settings(overrides=[f"{key}={value}" for key, value in overrides.items()])
 
     # Used by the clients -----------------------------------------------------------------------------

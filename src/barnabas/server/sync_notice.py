@@ -30,7 +30,7 @@ def log_syncing(settings: Settings, configs: BrokerConfigs, image: MetadataImage
             FLUSH_MESSAGES, NEVER,
         )  # fmt: skip
     if timed := [name for name, own in topics.items() if "flush.ms" in own and "flush.messages" not in own]:
-        _log.warning(
+        _log.info(
             "flush.ms is set for %s, but every record is still synced before it is acknowledged; "
             "to sync only by time, also set the topic config flush.messages=%d",
             _some(timed), NEVER,
