@@ -26,7 +26,8 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.system.disk import OsDisk
+from barnabas.system.disk import OsDisk, OsFile
+from tests.support.calls import calls_of
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch
 from tests.unit.cli.doctor.targets import target_at
@@ -772,3 +773,15 @@ def test_deleted_records_do_not_reappear_after_repairing_a_log_that_lost_its_tai
     start = checkpoint_file.read_offsets(OsDisk(), path)[KEY]
     log = again.open(log_start_offset=start)
     assert log.log_start_offset == log.log_end_offset
+
+
+def test_a_repair_writes_batches_again_before_it_takes_them_for_synced(data: Path, monkeypatch) -> None:
+    """A crash left no recovery point, so the log's last sync may have failed."""
+    for name in (CLEAN_SHUTDOWN_FILE, checkpoint_file.RECOVERY_POINT_FILE):
+        (data / name).unlink()
+    max((data / "t-0").glob("*.index")).unlink()
+    (data / checkpoint_file.HIGH_WATERMARK_FILE).write_text("corrupt")
+    written = calls_of(monkeypatch, OsFile, "write_again")
+    assert doctor(data, "--repair", "lossless")[0] == 0
+    whole = {(str(path), 0, path.stat().st_size) for path in (data / "t-0").glob("*.log")}
+    assert {(file.path, start, end) for file, start, end in written} == whole
