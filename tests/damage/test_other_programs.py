@@ -161,3 +161,33 @@ def test_purged_segments_of_a_compacted_log_that_are_put_back_are_quarantined(da
     shutil.copy(segment(data.parent / "backup", 30), data / "orders-0")
     assert served(data, NO_CLEANER) == list(range(start, 200))
     assert len(list(data.glob("orders-0/*.quarantine"))) == 1
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        pytest.param("Apache Kafka", marks=[pytest.mark.interop, pytest.mark.java]),
+        pytest.param("ad984356", marks=pytest.mark.extended),
+    ],
+)
+def test_another_broker_recovers_from_a_running_brokers_checkpoint_and_serves_every_record(tmp_path, program):
+    overrides = {"log.flush.offset.checkpoint.interval.ms": "50"}
+    with BarnabasBroker(tmp_path / "own", overrides=overrides) as own:
+        with Wire(own.port) as wire:
+            create(wire)
+            append(wire, range(100))
+        points = own.data_dir / "recovery-point-offset-checkpoint"
+        wait_until(lambda: points.exists() and f"{TOPIC} 0 +99" in points.read_text(), "the checkpoint")
+        own.kill()
+    if program == "Apache Kafka":
+        other = kafka.running(tmp_path / "other", data_dir=own.data_dir)
+    else:
+        other = BarnabasBroker(
+            tmp_path / "other", data_dir=own.data_dir, program=release_program(program, tmp_path)
+        )
+    with other as broker, Wire(broker.port) as wire:
+        wait_until(lambda: not wire.fetch(TOPIC, 0).error_code, "a leader", 60)
+        assert all(
+            b"value %03d" % offset in bytes(wire.fetch(TOPIC, offset).records) for offset in range(100)
+        )
+        assert "recovery-point-offset-checkpoint" not in broker.log_path.read_text()
