@@ -1,5 +1,6 @@
 """Barnabas responds in every scenario as Apache Kafka 4.4 did when it was recorded. Needs no JVM."""
 
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import cache
 
@@ -7,6 +8,7 @@ import pytest
 
 from barnabas.protocol.api_keys import ApiKey
 from tests.scenarios.admin.suite import responses
+from tests.scenarios.share.suite import SHARE
 from tests.scenarios.suites import ADMIN, CORE_APIS, FETCH, GROUPS, SCENARIOS, SUITES, TRANSACTIONS
 
 ADMINISTRATION = (
@@ -43,6 +45,15 @@ def played(request, tmp_path_factory):
 @pytest.mark.parametrize(("suite", "name"), SCENARIOS.values(), ids=list(SCENARIOS))
 def test_responses_match_the_recording(suite, name, played):
     suite.assert_same(name, suite.recording[name], played(suite)[name].result(), suite.allowed)
+
+
+def test_the_random_share_scenarios_match_the_recording_with_syncs(tmp_path):
+    # One at a time: a first fetch without a wait finds no records while another group's sync delays its load.
+    suite = replace(SHARE, overrides={**SHARE.overrides, "log.flush.interval.messages": "1"}, concurrent=())
+    played = suite.run(tmp_path, [name for name in suite.scenarios if name.startswith("at_random_")])
+    assert "at_random_2" in played
+    for name, ours in played.items():
+        suite.assert_same(name, SHARE.recording[name], ours.result(), suite.allowed)
 
 
 @pytest.mark.extended

@@ -13,11 +13,11 @@ from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import SHARE_SESSION_PARTITIONS_MAX
-from barnabas.fetch.share.partition import ShareContext, SharePartition
+from barnabas.fetch.share.partition import Done, ShareContext, SharePartition
 from barnabas.metadata.image import MetadataImage
 from barnabas.replica.fetch import NO_LEADER_EPOCH
 from barnabas.replica.partition import Partition
-from barnabas.timing.steps import Steps
+from barnabas.timing.steps import Steps, gather
 
 OPEN_EPOCH: Final = 0
 CLOSE_EPOCH: Final = -1
@@ -92,15 +92,21 @@ class ShareService:
         return count + sum(map(len, self.partitions.values())) <= SHARE_SESSION_PARTITIONS_MAX
 
     def close(self, session: ShareSession) -> Steps[None]:
-        """End a share session and release the member's record locks."""
+        """End a share session, release the member's record locks, and wait until that is stored.
+
+        Until then the records are not delivered, so a fetch after the response to a close would skip them.
+        """
         if not session.is_open:
             return
         self._remove(session)
-        for share in list(self.partitions.get(session.group_id, {}).values()):
+
+        def release(share: SharePartition, done: Done) -> None:
             if session.member in self._sessions.get(session.group_id, ()):
-                return
-            self._release(share, session.member)
-            yield None
+                done(None)  # it has opened a new session meanwhile, which keeps its locks
+            else:
+                self._release(share, session.member, done)
+
+        yield from gather(list(self.partitions.get(session.group_id, {}).values()), release)
 
     def connection_gone(self, connection: Hashable) -> None:
         for session in list(self._by_connection.get(connection, ())):
@@ -115,13 +121,17 @@ class ShareService:
         if not self._by_connection[session.connection]:
             del self._by_connection[session.connection]
 
-    def _release(self, share: SharePartition, member: str) -> None:
-        def released(_error: ApiError | None) -> None:
+    def _release(self, share: SharePartition, member: str, done: Done) -> None:
+        def released(error: ApiError | None) -> None:
+            unload_if_unused()
+            done(error)
+
+        def unload_if_unused() -> None:
             if share.group_id in self._sessions:
                 return
             if share.is_writing and share.state is not None:
                 # Loading it again now could miss an acceptance that is about to be confirmed.
-                self.context.wheel.add(self.context.clock.monotonic_ms() + 10, lambda: released(None))
+                self.context.wheel.add(self.context.clock.monotonic_ms() + 10, unload_if_unused)
             else:
                 share.drain(partial(self._unload, share))
 
