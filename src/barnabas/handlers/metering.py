@@ -1,7 +1,8 @@
 """Charges requests to their client's quotas, and mutes connections that exceed them (KIP-219).
 
 The response goes out at once with a throttle time. The connection's next request is held until that time has
-passed, and while it is held the connection is not read.
+passed, and while it is held the connection is not read. A Produce that exceeds a quota and waits for a sync
+or for replicas lets no later one start, because the connection is muted only with its response.
 
 A Fetch that the credit does not cover gets no records, but is charged at once: it reserves its bytes.
 Consumers that share a quota are thus served in order of arrival. Otherwise small fetches would use up all
@@ -153,13 +154,13 @@ class Metering:
 
 
 class MeteredContext(RequestContext):
-    __slots__ = ("_buckets", "_metering", "_steps_us", "_waits", "has_request_quota")
+    __slots__ = ("_buckets", "_charged_us", "_metering", "_steps_us", "_waits", "has_request_quota")
 
     def begin(self, metering: Metering, buckets: Mapping[str, Bucket], size_bytes: int) -> None:
         """Attach the client's quota buckets, and charge a Produce request's size to its quota."""
         self._metering = metering
         self._buckets = buckets
-        self._steps_us = 0
+        self._steps_us = self._charged_us = 0
         self._waits: dict[str, int] = {}
         self.has_request_quota = REQUEST in buckets
         if self.served.route.spec.key == _PRODUCE_API:
@@ -224,6 +225,12 @@ class MeteredContext(RequestContext):
     def pay_for_fetch(self, size_bytes: int) -> bool:
         return self._metering.pay_for_fetch(self.connection, self._buckets[FETCH], size_bytes)
 
+    def allow_pipelining(self, *, is_idempotent: bool = False) -> None:
+        if REQUEST in self._buckets:
+            self._charge_time()
+        if not any(self._waits.values()):
+            super().allow_pipelining(is_idempotent=is_idempotent)
+
     def respond_parts(self, parts: Sequence[Any]) -> None:
         key = self.served.route.spec.key
         if (
@@ -245,10 +252,7 @@ class MeteredContext(RequestContext):
                 self._waits[MUTATION] = int.from_bytes(b"".join(parts)[start : start + 4], "big")
         position = _throttle_position(key, self.api_version)
         if REQUEST in self._buckets and position is not None:
-            ended_us = self.parked_us if self.parked_us >= 0 else self.services.clock.monotonic_us()
-            self._charge(REQUEST, (ended_us - self.received_us + self._steps_us) / _US_PER_PERCENT)
-            # As in Kafka, so that one pause of the broker does not silence a client for long.
-            self._waits[REQUEST] = min(self._waits[REQUEST], self._metering.quotas.window.sample_s * 1000)
+            self._charge_time()
         if (throttle_ms := self._throttle()) and position is not None:
             return self._stamped(parts, throttle_ms, is_first=position == 0)
         return parts
@@ -260,6 +264,15 @@ class MeteredContext(RequestContext):
     def _charge(self, key: str, amount: float) -> None:
         if bucket := self._buckets.get(key):
             self._waits[key] = bucket.charge(amount, self.services.clock.monotonic_ms())
+
+    def _charge_time(self) -> None:
+        """Charge the request quota for the time that this request has used and not yet paid for."""
+        ended_us = self.parked_us if self.parked_us >= 0 else self.services.clock.monotonic_us()
+        used_us = max(self._charged_us, ended_us - self.received_us + self._steps_us)
+        self._charge(REQUEST, (used_us - self._charged_us) / _US_PER_PERCENT)
+        self._charged_us = used_us
+        # As in Kafka, so that one pause of the broker does not silence a client for long.
+        self._waits[REQUEST] = min(self._waits[REQUEST], self._metering.quotas.window.sample_s * 1000)
 
     def _throttle(self) -> int:
         throttle_ms, key = max(((wait_ms, key) for key, wait_ms in self._waits.items()), default=(0, ""))
