@@ -34,7 +34,20 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _PRODUCE = int(ApiKey.PRODUCE)
-_METADATA = int(ApiKey.METADATA)
+
+_OUTLIVE_PEER = frozenset(
+    int(key)
+    for key in (
+        *(ApiKey.PRODUCE, ApiKey.METADATA, ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_FETCH, ApiKey.LEAVE_GROUP),
+        *(ApiKey.INIT_PRODUCER_ID, ApiKey.ADD_PARTITIONS_TO_TXN, ApiKey.ADD_OFFSETS_TO_TXN),
+        *(ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN, ApiKey.SHARE_ACKNOWLEDGE),
+    )
+)
+"""The APIs whose requests are completed after the client has stopped sending, as are those queued after them.
+
+They are no long polls, and wait only for a sync, for replicas or for a busy loop. The client may have closed
+only its sending half. A producer with acks=0 may even disconnect at once.
+"""
 
 # The entries of a large request can each be large (batches, names to hash), so its chunks are small.
 _BULKY_BYTES_MIN = 1280 * 1024
@@ -122,6 +135,8 @@ class Dispatcher:
             if (metered := services.metering.admit(context, header, frame)) is None:
                 return
             context = metered
+        if api_key in _OUTLIVE_PEER:
+            connection.outlive_peer()
         if (
             api_key in fast_path.API_KEYS
             and fast is not None
@@ -232,11 +247,6 @@ def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: in
         request, _ = served.decode(frame, body_offset, served.inline_entries_max)
     except TooManyEntriesError:
         request = None
-    # A producer with acks=0 may disconnect at once, with more requests after this one. Metadata is no long
-    # poll, so a half-closed client gets its response even if a busy loop pauses it.
-    key = served.route.spec.key
-    if key == _METADATA or (key == _PRODUCE and (request is None or request.acks == 0)):
-        connection.outlive_peer()
     if request is None:
         context.run(None, _serve_large(context, frame, body_offset))
     elif served.chunking is None and not services.request_log.on:

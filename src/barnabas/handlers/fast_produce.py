@@ -111,7 +111,7 @@ class FastProduces:
                         self.paths[None] += 1
                         _complete(context, result)
                         is_counted = isinstance(summaries, dict)
-                        _note_waiting(context, 0 if is_counted else len(frame), result.acks)
+                        _note_waiting(context, 0 if is_counted else len(frame))
                     elif isinstance(result, Postponed):
                         self._postpone(request, result)
                     else:
@@ -132,13 +132,10 @@ class FastProduces:
                     self._python_path(context, frame, offset)
                 except Exception as error:
                     context.connection.request_failed(error)
-            if postponed.acks:
-                context.connection.end_with_peer()
             context.drop_if_disconnected()
 
         self.postponed += 1
-        # As for acks=0, this wait must not cost a departing peer its last requests.
-        _note_waiting(context, len(frame), acks=0)
+        _note_waiting(context, len(frame))
         self.decompression.summarize(frame, postponed.batches, summarized)
 
     def _admit(self, request: DeferredProduce, first: FirstBatches) -> None:
@@ -158,7 +155,7 @@ class FastProduces:
                 context.connection.request_failed(error)
 
         admission.verify(first.transactional_id, verified)
-        _note_waiting(context, len(frame) + ENTRY_BYTES * len(first.heads), first.acks)
+        _note_waiting(context, len(frame) + ENTRY_BYTES * len(first.heads))
 
     def _append_admitted(self, request: DeferredProduce, first: FirstBatches, admission: Admission) -> None:
         services, (context, frame, offset, writable, _) = self._services, request
@@ -190,10 +187,8 @@ def _complete(context: RequestContext, appended: Appended) -> None:
         context.respond_nothing()
 
 
-def _note_waiting(context: RequestContext, kept_bytes: int, acks: int) -> None:
+def _note_waiting(context: RequestContext, kept_bytes: int) -> None:
     if context.connection.requests_in_flight:
-        if not acks:
-            context.connection.outlive_peer()
         context.parked_us = context.services.clock.monotonic_us()
         if kept_bytes > UNCOUNTED_BYTES_MAX:
             context.hold(kept_bytes)

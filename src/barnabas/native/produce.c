@@ -56,7 +56,6 @@ static bool count_decompressed(Produce *p, PyObject *grant, int64_t size) {
 static void postpone(Produce *p, const Batch *batch) {
     if (!p->postponed) {
         p->postponed = new_instance(SLOT(p->grants, postponed));
-        SET_INT(p->postponed, acks, p->acks);
         SET(p->postponed, batches, PyList_New(0));
     }
     PyObject *batches = SLOT(p->postponed, batches);
@@ -115,7 +114,6 @@ static void list_first_batch(Produce *p, const Batch *batch, const Write *write)
     if (!p->first_batches) {
         p->first_batches = new_instance(SLOT(p->grants, first_batches));
         SET(p->first_batches, transactional_id, Py_XNewRef(p->transactional_id));
-        SET_INT(p->first_batches, acks, p->acks);
         SET(p->first_batches, heads, PyDict_New());
     }
     PyObject *heads = SLOT(p->first_batches, heads), *partition = SLOT(write->grant, partition);

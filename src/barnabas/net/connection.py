@@ -16,7 +16,8 @@ A request is in flight from `_start_request` until `respond`, `complete_without_
 
 `InputState` and `OutputState` together decide what the socket is polled for (`_interest_now`). Nothing is
 read while a whole request waits or output is queued. EPOLLRDHUP then still reports a peer that has left, and
-its requests are dropped at once (F31, F33), unless the handler has called `outlive_peer`.
+its requests are dropped at once (F31, F33), unless the handler has called `outlive_peer`. The connection then
+counts as idle, so that a disk that hangs cannot collect the connections of clients that have given up.
 """
 
 import logging
@@ -196,8 +197,12 @@ class Connection:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a request is in flight or postponed, or reading is paused. None counts as idle time."""
-        return self.requests_in_flight > 0 or self._input.is_paused or self._input.is_postponed
+        """Whether a request is in flight or postponed, or reading is paused. None counts as idle time.
+
+        A request in flight does not count once the peer has stopped sending.
+        """
+        is_awaited = self.requests_in_flight > 0 and self._peer_events != 0
+        return is_awaited or self._input.is_paused or self._input.is_postponed
 
     @property
     def state(self) -> ConnectionState:
@@ -231,7 +236,7 @@ class Connection:
             requests_received=self.requests_received,
             bytes_received=self.bytes_received,
             bytes_sent=self.bytes_sent,
-            request_in_hand=self.is_busy,
+            request_in_hand=self.is_busy or self.requests_in_flight > 0,
             waiting_requests=len(self._input.frames or ()),
             input_bytes_held=self._input.waiting_bytes,
             output_bytes_waiting=self._output.waiting_bytes,
@@ -449,6 +454,7 @@ class Connection:
             if is_abandoned or self._input.is_paused or self._output.queue is not None:
                 self._peer_left("the peer disconnected")
             elif self.input_state in (InputState.BLOCKED, InputState.POSTPONED):
+                self._peer_events = 0
                 self._watch(EPOLLONESHOT)  # with any other interest, even none, epoll keeps reporting a reset
             else:
                 self.receive()  # its last requests are still served
@@ -633,7 +639,9 @@ class Connection:
             return peer_events | (EPOLLOUT if output_state is OutputState.BLOCKED else 0)
         if input_state in (InputState.READING, InputState.READY):
             return READ_INTEREST
-        return EPOLLRDHUP if self._is_abandoned_without_peer() else 0
+        if self._is_abandoned_without_peer():
+            return EPOLLRDHUP
+        return self._peer_events if input_state is InputState.BLOCKED else 0
 
     def _is_abandoned_without_peer(self) -> bool:
         """Return whether a request is in flight that a disconnect would cancel, with all later ones."""

@@ -37,10 +37,9 @@ class FirstBatches:
         heads: of the first batches, whose records are not checked yet. All have one producer and epoch.
     """
 
-    __slots__ = ("acks", "heads", "transactional_id")
+    __slots__ = ("heads", "transactional_id")
 
     transactional_id: str
-    acks: int
     heads: dict[Partition, BatchHead]
 
 
@@ -51,9 +50,8 @@ class Postponed:
         batches: for each, the start and end of its records in the frame, its codec and its record count.
     """
 
-    __slots__ = ("acks", "batches")
+    __slots__ = ("batches",)
 
-    acks: int
     batches: list[tuple[int, int, int, int]]
 
 
