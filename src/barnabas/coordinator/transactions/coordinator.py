@@ -48,6 +48,9 @@ if TYPE_CHECKING:
 TRANSACTION_VERSION: Final = "transaction.version"
 """The feature that tells clients which protocol to follow (KIP-890)."""
 
+MARKER_WAIT_MS_MAX: Final = 10_000
+"""How long an EndTxn response waits for markers: a third of a client's default request timeout."""
+
 _log = logging.getLogger(__name__)
 
 Response = TypeVar("Response")
@@ -87,7 +90,8 @@ class TransactionCoordinator:
         self._config = config
         self._was_clean = was_clean
         self._pending_aborts = 0  # lost transactions whose marker could not be written yet
-        self._ending: set[tuple[int, int]] = set()  # producer id and coordinator epoch of markers in flight
+        self._ending: dict[tuple[int, int], list[Callable[[], None]]] = {}
+        """By producer id and coordinator epoch of the markers in flight: the responses that wait for them."""
         self._has_scanned_for_lost = was_clean
         self._clock = clock
         self._wheel = wheel
@@ -128,6 +132,15 @@ class TransactionCoordinator:
     @property
     def server_version(self) -> int:
         return self._controller.image.features.get(TRANSACTION_VERSION, 0)
+
+    @property
+    def _has_late_markers(self) -> bool:
+        """Whether EndTxn responds before its markers are written: in a cluster, and in strict mode."""
+        return self._send is not None or self._config.marker_delay_ms > 0
+
+    def _coordinator_epoch(self, partition: int) -> int:
+        leader = self._replicas.partitions.by_name.get((TRANSACTION_TOPIC, partition))
+        return 0 if leader is None else leader.leader_epoch
 
     # Coordinator lookup
 
@@ -237,7 +250,7 @@ class TransactionCoordinator:
         def on_codes(codes: Codes) -> None:
             # EndTxn returns before its markers are replicated, so the next transaction often comes early.
             now_ms = self._clock.monotonic_ms()
-            may_retry = (self._send or self._config.marker_delay_ms) and now_ms < retry_until_ms
+            may_retry = self._has_late_markers and now_ms < retry_until_ms
             if may_retry and ErrorCode.CONCURRENT_TRANSACTIONS in codes.values():
                 self._wheel.add(now_ms + self._config.add_retry_backoff_ms, send_request)
             else:
@@ -294,15 +307,34 @@ class TransactionCoordinator:
     ) -> None:
         """Commit or abort the transaction. Responds with the producer id and epoch to use next.
 
+        A standalone broker responds after its first attempt to write the markers, so that the client then
+        reads the outcome. The decision is final before that, so a marker that fails or hangs is no error.
+
         Fails with INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS,
         INVALID_TXN_STATE.
         """
+
+        def decided(next_producer: ProducerIdAndEpoch) -> None:
+            epoch = self._coordinator_epoch(self.partition_of(transactional_id))
+            waiting = self._ending.get((producer.producer_id, epoch))
+            if waiting is None or self._has_late_markers:
+                reply(next_producer)
+                return
+
+            def respond() -> None:
+                timer.cancel()
+                waiting.remove(respond)
+                reply(next_producer)
+
+            timer = self._wheel.add(self._clock.monotonic_ms() + MARKER_WAIT_MS_MAX, respond)
+            waiting.append(respond)
+
         self._runtime.write(
             transactional_id,
             lambda shard, now_ms: shard.end(
                 transactional_id, producer, commit=commit, client_version=client_version, now_ms=now_ms
             ),
-            reply,
+            decided,
             failed,
         )
 
@@ -404,11 +436,10 @@ class TransactionCoordinator:
         decided: TransactionMetadata,
         done: Callable[[frozenset[TopicPartition]], None],
     ) -> None:
-        leader = self._replicas.partitions.by_name.get((TRANSACTION_TOPIC, partition))
         end = TransactionEnd(
             producer_id=decided.producer_id,
             producer_epoch=decided.producer_epoch,
-            coordinator_epoch=0 if leader is None else leader.leader_epoch,
+            coordinator_epoch=self._coordinator_epoch(partition),
             committed=decided.state is TransactionState.PREPARE_COMMIT,
         )
         key = end.producer_id, end.coordinator_epoch
@@ -417,11 +448,13 @@ class TransactionCoordinator:
             # were overtaken, they could end the producer's next transaction.
             done(decided.partitions)
             return
-        self._ending.add(key)
+        self._ending[key] = []
 
         def written(left: frozenset[TopicPartition]) -> None:
-            self._ending.remove(key)
-            done(left)
+            waiting = self._ending.pop(key)
+            done(left)  # first, so that the producer's next request finds the transaction complete
+            while waiting:
+                waiting[0]()
 
         def write() -> None:
             self._markers.write_to_leaders(end, decided.partitions, written, decided.client_version)
@@ -452,12 +485,11 @@ class TransactionCoordinator:
         Args:
             partition: the `__transaction_state` partition whose leader epoch is the coordinator epoch.
         """
-        leader = self._replicas.partitions.by_name.get((TRANSACTION_TOPIC, partition))
         bumps = self.server_version >= FIRST_WITH_EPOCH_BUMPS
         end = TransactionEnd(
             producer_id=found.producer_id,
             producer_epoch=min(found.producer_epoch + bumps, PRODUCER_EPOCH_MAX),
-            coordinator_epoch=0 if leader is None else leader.leader_epoch,
+            coordinator_epoch=self._coordinator_epoch(partition),
             committed=False,
         )
         _log.warning(

@@ -1,7 +1,7 @@
 """The transactional ids of one `__transaction_state` partition.
 
-The rules are in `changes.py`. EndTxn responds once the prepare record is committed. The markers are written
-in the background, and the transaction is complete when every partition has one.
+The rules are in `changes.py`. The markers are written once the prepare record is committed, and the
+transaction is complete when every partition has one.
 
 Loading resumes prepared transactions. A partition may then get a duplicate marker, which is harmless.
 

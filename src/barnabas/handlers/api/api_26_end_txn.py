@@ -3,8 +3,8 @@
 Commits or aborts a transaction.
 
 Behaviour
-- The response is sent when the prepare record is committed. The markers, which show the outcome to
-  read_committed consumers, are written right after it.
+- The markers, which show the outcome to read_committed consumers, are written when the prepare record is
+  committed. A standalone broker responds after them. In a cluster, the response does not wait for them.
 - Up to version 4 the producer keeps its epoch. A retry after completion succeeds; one for the opposite
   outcome gets INVALID_TXN_STATE.
 - From version 5 on, the response has a bumped epoch, or a new producer id if the epoch is exhausted
