@@ -20,6 +20,7 @@ from barnabas.base.timeline import Timeline
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import GroupContext
+from barnabas.coordinator.runtime.commit_waits import CommitWaits
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
@@ -72,6 +73,7 @@ class HostTimers:
         self._heap: list[tuple[int, int, Hashable]] = []
         self._current: dict[Hashable, tuple[int, Operation]] = {}
         self._numbers = itertools.count()
+        self.commit_waits = CommitWaits()
 
     def schedule(self, key: Hashable, delay_ms: int, operation: Operation) -> None:
         """Call `operation(now_ms)` after the delay, replacing any timer with this key."""

@@ -148,7 +148,7 @@ class ClassicRebalances:
         self._context.timers.schedule(_join_key(group), delay_ms, on_delay_expired)
 
     def _wait_for_joins(self, group: ClassicGroup) -> None:
-        self._context.timers.schedule(
+        self._context.start_timeout(
             _join_key(group),
             max(group.rebalance_timeout_ms, 0),
             lambda now_ms: self.complete_join(group, now_ms),
@@ -156,7 +156,7 @@ class ClassicRebalances:
 
     def _wait_for_syncs(self, group: ClassicGroup) -> None:
         generation_id = group.generation_id
-        self._context.timers.schedule(
+        self._context.start_timeout(
             _sync_key(group),
             max(group.rebalance_timeout_ms, 0),
             lambda now_ms: self._sync_expired(group, generation_id, now_ms),

@@ -125,9 +125,9 @@ def heartbeat(
     if request.generation_id != group.generation_id:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
     rebalances.sessions.restart(group, group.members[request.member_id])
-    if group.state is _PREPARING:
-        return Outcome(response=messages.HeartbeatResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS))
-    return Outcome(response=messages.HeartbeatResponse())
+    error_code = ErrorCode.REBALANCE_IN_PROGRESS if group.state is _PREPARING else ErrorCode.NONE
+    # librdkafka gives up its partitions after a session timeout without a response.
+    return Outcome(response=messages.HeartbeatResponse(error_code=error_code), skips_sync=True)
 
 
 def leave(

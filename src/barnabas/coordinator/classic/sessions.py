@@ -5,7 +5,8 @@ alone. A timer that fires before the deadline is rescheduled, so it fires about 
 is rescheduled immediately only when the deadline moves earlier.
 
 A timer that fires late means that the broker itself stalled, for example on a machine pause or a slow disk.
-Heartbeats may then be waiting unread, so members get a grace period.
+Heartbeats may then be waiting unread, so members get a grace period. Responses that wait for a slow commit
+extend a session too (`commit_waits.py`).
 
 sarama sends heartbeats on the connection on which it fetches, where they wait behind a slow response. Its
 session therefore lasts while it receives that one response. It would otherwise never get to commit.
@@ -21,6 +22,7 @@ from typing import Final
 
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicMember
 from barnabas.coordinator.model.group import GroupContext
+from barnabas.coordinator.runtime.commit_waits import Timeout
 from barnabas.coordinator.runtime.outcome import Outcome
 
 NEW_MEMBER_JOIN_TIMEOUT_MS: Final = 300_000
@@ -42,7 +44,7 @@ class ClassicSessions:
         expired: called with (group, member, wall time in ms) when a member's deadline has passed.
     """
 
-    __slots__ = ("_clock", "_expired", "_timers")
+    __slots__ = ("_clock", "_context", "_expired", "_timers")
 
     def __init__(
         self,
@@ -50,6 +52,7 @@ class ClassicSessions:
         expired: Callable[[ClassicGroup, ClassicMember, int], Outcome[None]],
     ) -> None:
         self._clock = context.clock
+        self._context = context
         self._expired = expired
         self._timers = context.timers
 
@@ -73,20 +76,29 @@ class ClassicSessions:
         self, group_id: str, member_id: str, timeout_ms: int, expired: Callable[[int], Outcome[None]]
     ) -> None:
         """Start the timeout within which an issued member id must join; a session timer then replaces it."""
-        self._timers.schedule(_key(group_id, member_id), timeout_ms, expired)
+        self._context.start_timeout(_key(group_id, member_id), timeout_ms, expired)
 
     def stop_pending(self, group_id: str, member_id: str) -> None:
         self._timers.cancel(_key(group_id, member_id))
 
-    def _arm(self, group: ClassicGroup, member: ClassicMember, now_ms: int, due_ms: int) -> None:
+    def _arm(
+        self,
+        group: ClassicGroup,
+        member: ClassicMember,
+        now_ms: int,
+        due_ms: int,
+        timeout: Timeout | None = None,
+    ) -> None:
         member.session_timer_ms = due_ms
         self._timers.schedule(
             _key(group.group_id, member.member_id),
             due_ms - now_ms,
-            lambda wall_ms: self._timer_fired(group, member, wall_ms),
+            lambda wall_ms: self._timer_fired(group, member, timeout, wall_ms),
         )
 
-    def _timer_fired(self, group: ClassicGroup, member: ClassicMember, wall_ms: int) -> Outcome[None]:
+    def _timer_fired(
+        self, group: ClassicGroup, member: ClassicMember, timeout: Timeout | None, wall_ms: int
+    ) -> Outcome[None]:
         timer_ms, member.session_timer_ms = member.session_timer_ms, -1
         if group.members.get(member.member_id) is not member:
             return NOTHING  # a retry after the member's removal failed to append
@@ -96,8 +108,14 @@ class ClassicSessions:
         due_ms = member.session_deadline_ms
         if now_ms >= due_ms:
             due_ms = _deadline_behind_response(member, timer_ms)
+        if now_ms >= due_ms:
+            if timeout is None or timeout.deadline_ms != member.session_deadline_ms:
+                timeout = Timeout(
+                    self._timers.commit_waits, member.session_deadline_ms, member.session_timeout_ms
+                )
+            due_ms = now_ms + timeout.postponement_ms(now_ms)
         if now_ms < due_ms:
-            self._arm(group, member, now_ms, due_ms)
+            self._arm(group, member, now_ms, due_ms, timeout)
             return NOTHING
         return self._expired(group, member, wall_ms)
 

@@ -332,7 +332,7 @@ def heartbeat(
         or (member.state is MemberState.UNRELEASED_PARTITIONS and not group.waits_for_others(member))
     )
     if not should_join:
-        return Outcome(response=messages.HeartbeatResponse())
+        return Outcome(response=messages.HeartbeatResponse(), skips_sync=True)
     _expect_join(core, group.group_id, member)
     return Outcome(response=messages.HeartbeatResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS))
 

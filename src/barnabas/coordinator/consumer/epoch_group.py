@@ -44,6 +44,7 @@ class EpochGroup(ABC, Generic[Member, Target]):
         metadata_hash: of the group's topics at the last bump.
         assignment_epoch: the group epoch that the target assignments were computed for.
         assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
+        committers: the members that have committed offsets since their session timer last looked. Not stored.
         static_members: member id by instance id.
         targets: target assignment by member id, in the order of their records; a missing entry means an
             empty one.
@@ -53,6 +54,7 @@ class EpochGroup(ABC, Generic[Member, Target]):
         "_state",
         "assigned_at_ms",
         "assignment_epoch",
+        "committers",
         "group_epoch",
         "group_id",
         "members",
@@ -71,6 +73,7 @@ class EpochGroup(ABC, Generic[Member, Target]):
         self.assignment_epoch = FIRST_EPOCH
         self.assigned_at_ms = 0
         self.members: dict[str, Member] = {}
+        self.committers: set[str] = set()
         self.static_members: dict[str, str] = {}
         self.targets: dict[str, Target] = {}
         self._state: ConsumerGroupState | None = None
@@ -174,7 +177,9 @@ class EpochGroup(ABC, Generic[Member, Target]):
         return commit_ms
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Do nothing: a commit does not extend the session, as clients heartbeat from a background thread."""
+        """Note the commit. It does not restart the session, as clients heartbeat from a background thread."""
+        if member_id in self.members:
+            self.committers.add(member_id)
 
     # Mutators, called by replay
 
@@ -208,6 +213,7 @@ class EpochGroup(ABC, Generic[Member, Target]):
         self._update_counts(before, member)
 
     def remove_member(self, member_id: str) -> None:
+        self.committers.discard(member_id)
         before = self.members.pop(member_id, None)
         if before is None:
             return

@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -81,18 +82,26 @@ class EpochGroups(ABC, Generic[Kind]):
             reason = f"it did not revoke its assignments of epoch {epoch} within {timeout_ms} ms"
             return self._fence(group_id, member.member_id, reason, now_ms)
 
-        self.context.timers.schedule((REBALANCE, group_id, member.member_id), timeout_ms, fence)
+        self.context.start_timeout((REBALANCE, group_id, member.member_id), timeout_ms, fence)
 
     def end_rebalance(self, group_id: str, member_id: str) -> None:
         self.context.timers.cancel((REBALANCE, group_id, member_id))
 
     def fence_after(self, timer: str, group_id: str, member_id: str, timeout_ms: int, reason: str) -> None:
         """Remove a member from its group after `timeout_ms`, unless the timer is reset or cancelled first."""
-        self.context.timers.schedule(
+        self.context.start_timeout(
             (timer, group_id, member_id),
             timeout_ms,
             lambda now_ms: self._fence(group_id, member_id, reason, now_ms),
+            partial(self._take_commit, group_id, member_id) if timer == SESSION else None,
         )
+
+    def _take_commit(self, group_id: str, member_id: str) -> bool:
+        group = self.groups.get(group_id)
+        if not isinstance(group, self._kind) or member_id not in group.committers:
+            return False
+        group.committers.remove(member_id)
+        return True
 
     def cancel_timers(self, group_id: str, member_id: str) -> None:
         for timer in _MEMBER_TIMERS:

@@ -6,9 +6,10 @@ because classic and consumer groups (`classic/group.py`, `consumer/group.py`) sh
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from barnabas.base.entropy import Entropy
@@ -18,7 +19,8 @@ from barnabas.controller.history import was_just_restored
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
 from barnabas.coordinator.model.returning_members import ReturningMembers
-from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Timers
+from barnabas.coordinator.runtime.commit_waits import Timeout
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome, Timers
 from barnabas.net.transfer import Transfer
 from barnabas.timing.steps import StepRunner
 
@@ -94,6 +96,41 @@ class GroupContext:
     history: MemberHistory = field(default_factory=MemberHistory)
     returning: ReturningMembers = field(default_factory=ReturningMembers)
     partition: int = 0
+
+    def start_timeout(
+        self,
+        key: Hashable,
+        timeout_ms: int,
+        expired: Callable[[int], Outcome[None]],
+        has_committed: Callable[[], bool] | None = None,
+    ) -> None:
+        """Schedule `expired` as a timer by which members must have sent a request. Slow commits extend it.
+
+        Args:
+            has_committed: returns whether the member has committed offsets since the last call. Its request
+                may be queued behind any number of commits.
+        """
+        timeout = Timeout(self.timers.commit_waits, self.clock.monotonic_ms() + timeout_ms, timeout_ms)
+        self.timers.schedule(
+            key, timeout_ms, partial(self._timeout_due, key, timeout, expired, has_committed)
+        )
+
+    def _timeout_due(
+        self,
+        key: Hashable,
+        timeout: Timeout,
+        expired: Callable[[int], Outcome[None]],
+        has_committed: Callable[[], bool] | None,
+        wall_ms: int,
+    ) -> Outcome[None]:
+        if has_committed is not None and has_committed():
+            timeout.renew()
+        if delay_ms := timeout.postponement_ms(self.clock.monotonic_ms()):
+            self.timers.schedule(
+                key, delay_ms, partial(self._timeout_due, key, timeout, expired, has_committed)
+            )
+            return Outcome()
+        return expired(wall_ms)
 
     def note_request(self, group_id: str, group: Group | None) -> None:
         """Note a request that claims membership in `group`, for `expects_member`."""
@@ -206,4 +243,4 @@ class Group(Protocol):
         """Return the tombstones that delete the group."""
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Called when a member commits offsets. A classic group extends its session; others do nothing."""
+        """Called when a member commits offsets. Only a classic group restarts its session."""

@@ -198,8 +198,11 @@ class Appender:
             hosted.when_committed(ended)
             return
         follows = [ended]
+        waits, began_ms = hosted.timers.commit_waits, self._clock.monotonic_ms()
+        waits.begin(began_ms)
 
         def decided(code: ErrorCode) -> None:
+            waits.end(began_ms, self._clock.monotonic_ms())
             _commit(hosted, follows, ApiError(client_error(code)) if code else None)
 
         hosted.uncommitted.append(follows)
@@ -297,8 +300,11 @@ class Appender:
     def _wait(self, hosted: AnyHosted, end_offset: int, follows: list[Committed]) -> None:
         result = AppendPartitionResult()
         is_immediate = True
+        waits, began_ms = hosted.timers.commit_waits, self._clock.monotonic_ms()
+        waits.begin(began_ms)
 
         def respond(_: AppendOutcome) -> None:
+            waits.end(began_ms, self._clock.monotonic_ms())
             error = ApiError(client_error(result.error_code)) if result.error_code else None
             if is_immediate:
                 self._decided.append((hosted, follows, error))

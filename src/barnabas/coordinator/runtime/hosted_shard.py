@@ -113,6 +113,13 @@ class HostedShard(Generic[ShardT]):
     def can_host(partition: Partition) -> bool:
         return partition.is_leader and partition.state is PartitionState.ONLINE
 
+    @property
+    def has_replicated_all_synced(self) -> bool:
+        """Whether pending appends wait only for the local disk. Otherwise another broker may lead by now."""
+        log = self.partition.log
+        held = log.durability.held
+        return self.partition.high_watermark >= (log.log_end_offset if held is None else held.message_offset)
+
     def when_committed(self, follows: Committed) -> None:
         """Call `follows` when the latest pending append is committed or fails; at once if there is none."""
         if self.uncommitted:

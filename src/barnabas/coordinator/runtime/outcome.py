@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
 from barnabas.base.errors import ApiError
+from barnabas.coordinator.runtime.commit_waits import CommitWaits
 from barnabas.protocol.structures import Message
 
 Response = TypeVar("Response")
@@ -53,6 +54,8 @@ class Outcome(Generic[Response]):
         is_atomic: False lets records that do not fit one batch go into several, each appended or not on its
             own: for cleanup that can be retried.
         is_required: it completes work already started, so the coordinator's memory limit does not refuse it.
+        skips_sync: it has no records and its response shows nothing that a crash could take back, so it does
+            not wait for the sync of earlier appends. It does wait for followers that lag.
     """
 
     records: Sequence[CoordinatorRecord] = ()
@@ -62,13 +65,19 @@ class Outcome(Generic[Response]):
     producer: tuple[int, int] | None = None
     is_atomic: bool = True
     is_required: bool = False
+    skips_sync: bool = False
 
 
 class Timers(Protocol):
     """The timers of one shard, cancelled when it is unloaded.
 
     A timer runs its operation like a request. If the append fails, the operation is retried after a delay.
+
+    Attributes:
+        commit_waits: those of the shard's appends, which extend the timeouts of group members.
     """
+
+    commit_waits: CommitWaits
 
     def schedule(self, key: Hashable, delay_ms: int, operation: Callable[[int], Outcome[None]]) -> None:
         """Run `operation(now_ms)` after `delay_ms`, replacing any timer with this key."""

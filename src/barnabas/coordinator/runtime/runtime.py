@@ -329,6 +329,8 @@ class CoordinatorRuntime(Generic[ShardT]):
 
         if outcome.records:
             self._appender.append(hosted, outcome, ended)
+        elif outcome.skips_sync and hosted.has_replicated_all_synced:
+            ended(None)
         else:
             self._appender.when_committed(hosted, ended)
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.retries import next_backoff
+from barnabas.coordinator.runtime.commit_waits import CommitWaits
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.timing.timer_wheel import Timer, TimerWheel
 
@@ -50,7 +51,7 @@ class _ShardTimer(Timer):
 class ShardTimers:
     """One shard's keyed timers, which pass their operation to `run` when they fire. Implements `Timers`."""
 
-    __slots__ = ("_clock", "_is_closed", "_run", "_timers", "_wheel")
+    __slots__ = ("_clock", "_is_closed", "_run", "_timers", "_wheel", "commit_waits")
 
     def __init__(
         self, *, clock: Clock, wheel: TimerWheel, run: Callable[[Hashable, Operation], None]
@@ -60,6 +61,7 @@ class ShardTimers:
         self._run = run
         self._timers: dict[Hashable, _ShardTimer] = {}
         self._is_closed = False
+        self.commit_waits = CommitWaits()
 
     def __len__(self) -> int:
         return len(self._timers)

@@ -194,7 +194,7 @@ class ShareMembership:
             return self._remove(group, member_id, None)
 
         timeout_ms = self._context.config_of(group_id).share.session_timeout_ms
-        self._context.timers.schedule((_SESSION, group_id, member_id), timeout_ms, expire)
+        self._context.start_timeout((_SESSION, group_id, member_id), timeout_ms, expire)
 
     def _note(self, group_id: str, member_id: str, subscription: Subscription, kind: Kind) -> None:
         identity = member_id, subscription.client_id, subscription.client_host
