@@ -24,11 +24,14 @@ from barnabas.coordinator.consumer.epoch_group import EpochGroup
 from barnabas.coordinator.consumer.epoch_groups import SESSION
 from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import MemberState
+from barnabas.coordinator.model.group import GroupType
 from barnabas.fetch.delayed_fetch import DelayedFetch
 from barnabas.fetch.history import OFFSETS
 from barnabas.fetch.share.in_flight import ACQUIRED
 from barnabas.handlers.api.group_requests import java_host
 from barnabas.protocol import messages
+from barnabas.replica.produce import OFFSETS_TOPIC, SHARE_STATE_TOPIC
+from barnabas.storage.hung_syncs import hang_notice
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
@@ -62,8 +65,28 @@ def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
         "advertised": [f"{at.host}:{at.port}" for at in services.advertised.values()],
         "lookups": lookups,
         "max_delays": max_delays(services),
+        "hung_sync": _coordinator_hang(services, shard, group_id),
     }
     yield from with_coordinator(local, shard, group_id, result)
+
+
+def _coordinator_hang(services: Services, shard: GroupShard | None, group_id: str) -> str | None:
+    """Describe the hung sync for which this broker withholds the responses about a group, if any."""
+    if services.made_groups is None:
+        return None
+    keys = [(OFFSETS_TOPIC, services.made_groups.partition_of(group_id))]
+    is_share = shard is not None and shard.groups[group_id].type is GroupType.SHARE
+    if is_share and (states := services.image.topics.get(SHARE_STATE_TOPIC)):
+        keys += [(SHARE_STATE_TOPIC, number) for number in states.partitions]
+    return next(filter(None, (_hang_of(services, *key) for key in keys)), None)
+
+
+def _hang_of(services: Services, topic: str, number: int) -> str | None:
+    """Describe the hung sync for which records of a partition that this broker leads wait, if any."""
+    partition = services.replicas.partitions.by_name.get((topic, number))
+    if partition is None or not partition.is_leader or partition.log.durability.held is None:
+        return None
+    return hang_notice(partition.log.directory)
 
 
 def with_coordinator(
@@ -131,7 +154,9 @@ def max_delays(services: Services) -> str:
 
 def ends_of(local: LocalServices, topic: str, number: int) -> Row:
     partition = local.services.replicas.partitions.by_name.get((topic, number))
-    return local.progress.ends_of(partition) if local.progress and partition else {"ends": []}
+    row: Row = local.progress.ends_of(partition) if local.progress and partition else {"ends": []}
+    notice = _hang_of(local.services, topic, number)
+    return row if notice is None else row | {"hung_sync": notice}
 
 
 def has_all_fetches(services: Services) -> bool:

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from barnabas.storage.hung_syncs import hang_notice
+
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
 
@@ -42,6 +44,8 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     problems += [
         f"listener {name}: {text}" for name, tls in local.tls.items() for text in tls.problems(now_ms)
     ]
+    # Reads and other directories are still served, and shared storage would make all brokers unready at once.
+    problems += filter(None, map(hang_notice, services.logs.directories))
     problems += local.login_problems()  # all brokers may share the key, and their tickets still work
     if services.timeline.hold is not None:
         problems.append(str(services.timeline.hold))

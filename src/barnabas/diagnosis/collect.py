@@ -57,6 +57,16 @@ class Collector:
         Raises:
             ClientError: the group cannot be described.
         """
+        for history in self._source.group_history(group_id).values():
+            if notice := history.get("hung_sync"):
+                since_ms = earlier.watched_since_ms if earlier else history["now_ms"]
+                return Evidence(
+                    group_id=group_id,
+                    group=None,
+                    now_ms=history["now_ms"],
+                    watched_since_ms=since_ms,
+                    hung_sync=notice,
+                )
         group = self._source.describe(group_id)
         offsets = self._source.offsets(group) if group else {}
         histories = self._source.group_history(group_id)
@@ -312,6 +322,7 @@ def _add_traffic(evidence: Evidence, traffic: Histories, clients: set[Client]) -
                 partition.ends = list(map(tuple, row["ends"]))
                 partition.long_ends = list(map(tuple, row.get("long_ends", ())))
                 partition.sampled_since_ms = row.get("sampled_since_ms")
+                partition.hung_sync = row.get("hung_sync")
                 if row["share"]:
                     partition.share = ShareState(**row["share"])
                     partition.committed = partition.share.start_offset

@@ -146,6 +146,7 @@ class PartitionEvidence:
         is_drained: only markers and aborted records are left.
         other_record: the one at which fetches repeat or began, if that is not the next one.
         sees_fetches: whether `readers` and `share` are complete.
+        hung_sync: the leader's description of a sync that hangs, and keeps newer records from consumers.
     """
 
     topic: str
@@ -169,6 +170,7 @@ class PartitionEvidence:
     long_commits: Trail = field(default_factory=list)
     long_ends: Trail = field(default_factory=list)
     sampled_since_ms: int | None = None
+    hung_sync: str | None = None
 
     @property
     def all_ends(self) -> Trail:
@@ -226,6 +228,8 @@ class Evidence:
         silent: by member id, the last heartbeat and the session timeout of those that have stopped sending.
         unseen: a sentence for each gap in all this.
         to_wall_ms: `now_ms` minus the monotonic time. A change shows that the clock has stepped.
+        hung_sync: the coordinator's description of a sync that hangs. Nothing else is then known, since the
+            coordinator does not describe the group either.
     """
 
     group_id: str
@@ -251,6 +255,7 @@ class Evidence:
     max_delay_ms: float | None = None
     silent: dict[str, tuple[int, int]] = field(default_factory=dict)
     to_wall_ms: int | None = None
+    hung_sync: str | None = None
 
     @property
     def is_share(self) -> bool:

@@ -16,6 +16,7 @@ _SHOWN_PER_CAUSE: Final = 3
 class Cause(StrEnum):
     """In the order of a report: what can bring about another comes before it."""
 
+    HUNG_SYNC = auto()
     UNKNOWN_TOPIC = auto()
     REFUSED = auto()
     NETWORK = auto()

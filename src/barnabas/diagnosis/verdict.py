@@ -19,6 +19,7 @@ from barnabas.diagnosis.findings import (
 from barnabas.diagnosis.rules import (
     commit_rules,
     delay_rules,
+    disk_rules,
     error_rules,
     fetch_rules,
     lag_rules,
@@ -40,6 +41,14 @@ def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diag
     With 0, every waiting record is explained as a problem, whatever is usual for the group.
     """
     case = Case(evidence, min_duration_ms)
+    if evidence.hung_sync:
+        return Diagnosis(
+            group_id=case.name,
+            findings=[disk_rules.hung_coordinator(case)],
+            unseen=["Its members and offsets cannot be seen until the sync ends."],
+            status=Status.STUCK,
+            summary=f"{case.name} is {Status.STUCK} ({Cause.HUNG_SYNC}): its coordinator waits for a disk.",
+        )
     if not case.members and (evidence.is_redrive or case.name in map(default_group, evidence.topics)):
         return Diagnosis(
             group_id=case.name,
@@ -119,6 +128,7 @@ def _merged(case: Case, judgement: Judgement, findings: list[Finding], late: Fin
 def _causes(case: Case) -> Judgement:
     skipped, errors = fetch_rules.skipped_at_start(case), error_rules.lasting_errors(case)
     plain = [
+        *disk_rules.hung_leaders(case),
         *member_rules.unknown_topics(case),
         *member_rules.unassigned(case),
         *error_rules.leaderless(case),

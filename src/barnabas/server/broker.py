@@ -62,6 +62,7 @@ from barnabas.server.start_directories import StartDirectories
 from barnabas.server.worker_threads import WorkerThreads
 from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
+from barnabas.storage.hung_syncs import SYNC_CHECK_MS, HungSyncs
 from barnabas.storage.loading import directory_check
 from barnabas.storage.loading.directory_loading import LogManagerError, OnlyCopy
 from barnabas.storage.loading.recovery import CorruptLogError
@@ -716,6 +717,7 @@ class Broker:
         self._every(CHECK_INTERVAL_MS, self._clock.check)
         self._every(CHECK_INTERVAL_MS, self._expiry_hold.check)
         self._expiry_hold.survey()
+        self._every(SYNC_CHECK_MS, HungSyncs(self._logs.directories).check)
         self._every(WATCH_INTERVAL_MS, self._watch_transfers)
         self._space.start(self._replicas.partitions)
         self._logs.steps = self._steps

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.disk import Disk
+from barnabas.system.running_syncs import RunningSync
 
 FailureListener = Callable[["LogDirectory", OSError], None]
 
@@ -35,13 +36,14 @@ class LogDirectory:
         log_count: its open logs, maintained by the registry.
         is_full: it stays online, but takes no records from producers and no new logs; see `DiskSpace`.
         is_exhausted: it is so full that it takes none from coordinators either.
+        hung_sync: its oldest sync that hung at the last check, with its age in ms; see `hung_syncs.py`.
         on_missing_file: given its path, reports it as damage of one log and returns the error to raise.
             None makes it a failure of the directory.
     """
 
     __slots__ = (
-        "_identity", "_on_failure", "cordoned", "disk", "failed_while", "failure", "ignores_case",
-        "is_exhausted", "is_full", "log_count", "on_missing_file", "path",
+        "_identity", "_on_failure", "cordoned", "disk", "failed_while", "failure", "hung_sync",
+        "ignores_case", "is_exhausted", "is_full", "log_count", "on_missing_file", "path",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, path: str, on_failure: FailureListener | None = None) -> None:
@@ -53,6 +55,7 @@ class LogDirectory:
         self.ignores_case = False
         self.is_full = self.is_exhausted = False
         self.log_count = 0
+        self.hung_sync: tuple[RunningSync, int] | None = None
         self.on_missing_file: Callable[[str], ApiError | None] = lambda _: None
         self._on_failure = on_failure
         self._identity: tuple[int, int] | None = None

@@ -17,6 +17,7 @@ from barnabas.system.descriptors import SHORTAGES, TABLE, Descriptor, FileEntry,
 from barnabas.system.features import HAS_VECTORED_IO, O_BINARY, O_NONBLOCK, REFUSED, RWF_NOWAIT, read_nowait
 from barnabas.system.locks import lock_file
 from barnabas.system.page_cache import PAGE_BYTES, PageCache
+from barnabas.system.running_syncs import RunningSync
 from barnabas.system.volume import sync_volume
 
 Buffer = bytes | bytearray | memoryview
@@ -252,10 +253,12 @@ class OsFile:
         self._call(os.ftruncate, size)
 
     def sync(self) -> None:
-        self._call(lambda fd: None if self._entry.is_lost else file_calls.sync(fd, data_only=True))
+        with RunningSync(self.path):
+            self._call(lambda fd: None if self._entry.is_lost else file_calls.sync(fd, data_only=True))
 
     def sync_volume(self) -> bool:
-        return self._call(sync_volume)
+        with RunningSync(self.path):
+            return self._call(sync_volume)
 
     def close(self) -> None:
         TABLE.close(self._entry)
@@ -346,7 +349,8 @@ class OsDisk:
         retrying(os.rmdir, path)
 
     def sync_dir(self, path: str) -> None:
-        retrying(file_calls.sync_directory, path)
+        with RunningSync(path):
+            retrying(file_calls.sync_directory, path)
 
     def mtime_ms(self, path: str) -> int:
         return retrying(os.stat, path).st_mtime_ns // 1_000_000

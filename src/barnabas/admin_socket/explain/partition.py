@@ -30,6 +30,7 @@ from barnabas.replica.fetch import (
     release_records,
 )
 from barnabas.replica.read_trace import ReadTrace
+from barnabas.storage.hung_syncs import hang_notice
 
 if TYPE_CHECKING:
     from barnabas.fetch.reader import FetchReader
@@ -274,6 +275,11 @@ def _offsets(partition: Partition, offsets: OffsetSnapshot, *, is_cut_off: bool)
     why, replication = _lagging_replicas(partition) if high_watermark < end else ("", {})
     if why and is_cut_off:
         why, replication = "; another broker may lead this partition by now", {}
+    if high_watermark < end and partition.log.durability.held is not None:
+        directory = partition.log.directory
+        notice = hang_notice(directory) or f"one is due or running in log directory {directory.path}"
+        why += f"; the newest records wait for a sync, and {notice}"
+        replication = replication | {"awaits_sync_of": directory.path}
     text = (
         f"captured before the read: log start {start}, last stable {stable}, "
         f"high watermark {high_watermark}, log end {end}{why}"

@@ -23,7 +23,7 @@ from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules import fetch_rules
 from barnabas.diagnosis.rules.pace import runs
 
-_WORSE_THAN_WAITING: Final = (Cause.UNKNOWN_TOPIC, Cause.REFUSED, Cause.EXPIRED)
+_WORSE_THAN_WAITING: Final = (Cause.HUNG_SYNC, Cause.UNKNOWN_TOPIC, Cause.REFUSED, Cause.EXPIRED)
 _SLOW_BY_DESIGN: Final = (Cause.STALLED, Cause.NO_MEMBERS, Cause.OPEN_TRANSACTION, Cause.FALLING_BEHIND)
 
 
