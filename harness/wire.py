@@ -3,6 +3,7 @@
 import select
 import socket
 import ssl
+import struct
 from collections import deque
 from collections.abc import Iterable
 from typing import Any, Self
@@ -163,6 +164,11 @@ class Wire:
         found = response.topics[0].partitions[0]
         assert found.error_code == 0, found
         return int(found.offset)
+
+    def reset(self) -> None:
+        """Close with a reset. After an ordinary close, the broker cannot tell that nobody reads."""
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.sock.close()
 
     def close(self) -> None:
         self.sock.close()

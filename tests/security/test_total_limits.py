@@ -140,6 +140,7 @@ def test_a_closed_connections_memory_is_counted_until_its_work_on_a_worker_threa
     with secured.connect("admin") as wire:
         wire.send(produce_request("a", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP)), 9)
         assert started.wait(60)
+        wire.reset()
     await_disconnects(secured)
     memory = secured.running.broker._reactor.memory
     assert memory.held_bytes >= 64 * 1024
@@ -474,6 +475,7 @@ def test_a_produce_validated_after_its_connection_closed_is_appended_but_not_lef
     with secured.connect("admin") as wire:
         wire.send(produce_request("synced", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP)), 9)
         assert started.wait(60)
+        wire.reset()
     await_disconnects(secured)
     go_on.set()
     wait_until(lambda: secured.admin.end_offset("synced") == 1, "the append")

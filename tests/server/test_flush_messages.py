@@ -214,12 +214,12 @@ def test_a_produce_to_many_partitions_appends_to_all_of_them_before_it_waits_for
     assert results == [(SYNCED, 0, 0)] + [("wide", n, 0) for n in range(70)]
 
 
-def test_a_disconnect_cancels_every_waiting_produce(scene):
+def test_a_reset_cancels_every_waiting_produce(scene):
     client = scene.client()
     for _ in range(5):
         send_produce(client)
     scene.wait_for_appends(5)
-    client.close()
+    client.reset()
     statistics = scene.broker._dispatcher.services.replicas.waiting_statistics
     eventually(lambda: statistics().produce_purgatory.cancelled == 5, "the cancellations")
 

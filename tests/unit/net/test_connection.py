@@ -562,7 +562,8 @@ def test_f33_a_third_pipelined_request_starts_when_the_second_completes_and_the_
 @pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
 def test_a_request_that_allows_a_half_close_gets_its_response_after_a_fin(requests: list[bytes]) -> None:
     bench = Bench(outlive_peer)
-    bench.arrive(framed(*requests), b"")
+    bench.arrive(framed(*requests))
+    bench.poll(EPOLLRDHUP)
     assert (bench.connection.is_open, bench.loop.interest) == (True, 0)
     bench.handler.answer = echo
     bench.connection.respond([b"1"])
