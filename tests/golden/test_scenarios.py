@@ -47,10 +47,10 @@ def test_responses_match_the_recording(suite, name, played):
     suite.assert_same(name, suite.recording[name], played(suite)[name].result(), suite.allowed)
 
 
-def test_the_random_share_scenarios_match_the_recording_with_syncs(tmp_path):
+def test_the_share_scenarios_match_the_recording_with_syncs(tmp_path):
     # One at a time: a first fetch without a wait finds no records while another group's sync delays its load.
     suite = replace(SHARE, overrides={**SHARE.overrides, "log.flush.interval.messages": "1"}, concurrent=())
-    played = suite.run(tmp_path, [name for name in suite.scenarios if name.startswith("at_random_")])
+    played = suite.run(tmp_path)
     assert "at_random_2" in played
     for name, ours in played.items():
         suite.assert_same(name, SHARE.recording[name], ours.result(), suite.allowed)
