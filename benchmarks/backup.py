@@ -11,7 +11,7 @@ from pathlib import Path
 from barnabas.protocol import messages
 from benchmarks.tables import number, table
 from harness.batches import build_batch
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.waiting import wait_until
 from harness.wire import Wire
 
@@ -46,7 +46,7 @@ def timed(command: list[str], wire: Wire) -> tuple[float, float]:
 
 
 def measure(partitions: int, megabytes: int) -> list[str]:
-    with tempfile.TemporaryDirectory() as folder, BarnabasBroker(Path(folder)) as broker:
+    with tempfile.TemporaryDirectory() as folder, BarnabasBroker(Path(folder), overrides=NO_SYNC) as broker:
         data = str(broker.data_dir)
         with Wire(broker.port) as wire:
             fill(wire, partitions, round(megabytes * 10**6 / partitions / len(BATCH)))

@@ -14,6 +14,7 @@ from benchmarks.compare.topics import create_topic, filled_topic, wait_until
 from benchmarks.compare.workloads.raw import frame
 from benchmarks.tables import decisive, paired_ratio, ratio_text, summary, table, verdict
 from benchmarks.traffic import BenchmarkError, Fetch
+from harness.broker import NO_SYNC
 from harness.console import Visitor, console_broker, open_browser
 from harness.process_counters import read_counters
 from harness.wire import Wire
@@ -36,7 +37,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with ExitStack() as stack:
         enter = stack.enter_context
-        broker = enter(console_broker(Path(enter(tempfile.TemporaryDirectory()))))
+        broker = enter(console_broker(Path(enter(tempfile.TemporaryDirectory())), NO_SYNC))
         page, pool = enter(open_browser()).new_page(), enter(ThreadPoolExecutor(1))
         topic = enter(filled_topic(broker, Fetch(1)))
         parked = frame(Fetch(1).request(create_topic(topic.wire, 1).id, max_wait_ms=3_600_000))

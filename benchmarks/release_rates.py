@@ -31,7 +31,7 @@ from benchmarks.compare.workloads import WORKLOADS
 from benchmarks.micro.hot_path import Commit
 from benchmarks.tables import ROUNDS_MIN, paired_ratio, ratio_text, table
 from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.console import Visitor
 from harness.flood import cpu_s
 from harness.ports import reserved_port
@@ -64,7 +64,7 @@ class Side(ExitStack):
         self._scrape_s = scrape_s
         self._metrics = f"127.0.0.1:{self.enter_context(reserved_port())}"
         self._scraper = self.enter_context(ThreadPoolExecutor(1))
-        settings = {"metrics.listener": self._metrics} if scrape_s else {}
+        settings = NO_SYNC | ({"metrics.listener": self._metrics} if scrape_s else {})
         self._broker = self.enter_context(BarnabasBroker(folder, overrides=settings, program=program))
         self._wire = wire = self.enter_context(Wire(self._broker.port, 60))
         wire.make_topic("orders", 12)

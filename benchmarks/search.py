@@ -21,7 +21,7 @@ from confluent_kafka import Producer
 from barnabas.web.console.visit import url
 from benchmarks.tables import number, paired_ratio, ratio_text, table
 from benchmarks.traffic import BenchmarkError
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.console import ConsoleBroker, Visitor, console_broker
 from harness.wire import Wire
 
@@ -153,7 +153,7 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true", help="a hundredth of the size, and one round")
     count, rounds = (20_000, 1) if parser.parse_args().quick else (2_000_000, 6)
     cases = ("none", count), ("zstd", count), ("none", count // 4)
-    with tempfile.TemporaryDirectory() as folder, console_broker(Path(folder)) as broker:
+    with tempfile.TemporaryDirectory() as folder, console_broker(Path(folder), NO_SYNC) as broker:
         rows = [measure(broker, codec, size, rounds) for codec, size in cases]
         in_console = console_row(broker, count * 3 // 20, rounds)
         by_int_key = int_key_rows(broker, count, rounds)

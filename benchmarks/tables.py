@@ -11,6 +11,11 @@ CONFIDENCE = 0.95
 ROUNDS_MIN = 6
 """The fewest values whose range contains the true median with that confidence."""
 
+NEITHER_SYNCS = "Neither broker syncs before it responds."
+BOTH_SYNC = "Both brokers sync records before they respond."
+UNSYNCED = "Barnabas does not sync before it responds."
+"""Each section of the benchmarks page has such a label."""
+
 
 class PairedRatio(NamedTuple):
     """The median of the ratios of paired rounds, and its `interval`."""

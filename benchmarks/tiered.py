@@ -16,7 +16,7 @@ from benchmarks.compare.generators import load
 from benchmarks.tables import paired_ratio, ratio_text, summary, table
 from harness import s3
 from harness.batches import build_batch
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.wire import fetch_request, frame_of
 
@@ -105,7 +105,7 @@ def main() -> None:
         server.client().put("plain", (BATCH for _ in range(size // len(BATCH))))
         for segment_bytes in (size, size // 16):
             home = directory / str(segment_bytes)
-            with tiered_broker(home, server) as broker:
+            with tiered_broker(home, server, NO_SYNC) as broker:
                 count = fill(broker, "remote", size, segment_bytes)
                 scan(broker, "remote", count)
                 peaks[f"peak RSS with segments of {segment_bytes // MIB} MiB"] = partial(
@@ -115,7 +115,7 @@ def main() -> None:
         proxy.latency_s = 0.05
         for title, route in (("remote scan", server), ("remote scan, 50 ms added", proxy.s3)):
             with tiered_broker(
-                home, route, {"remote.log.manager.task.interval.ms": "30000"} | overrides
+                home, route, NO_SYNC | {"remote.log.manager.task.interval.ms": "30000"} | overrides
             ) as broker:
                 if route is server:
                     with TieredWire(broker.port) as wire:

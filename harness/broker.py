@@ -29,6 +29,8 @@ RECORDS_STAY = {"log.initial.task.delay.ms": "86400000"}
 """Delays retention. Test records are often years old, and would expire 30 seconds after startup."""
 LONG_RUNNING = {"log.retention.check.interval.ms": "86400000"}
 """Delays the periodic retention check too, for brokers that run for more than five minutes."""
+NO_SYNC = {"log.flush.interval.messages": str(2**63 - 1)}
+"""Apache Kafka's default. Unlike `--no-sync`, earlier releases and Apache Kafka accept it too."""
 
 
 class BarnabasBroker:

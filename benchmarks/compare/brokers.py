@@ -7,18 +7,20 @@ from pathlib import Path
 from benchmarks.compare import slow_disk
 from benchmarks.compare.host import ROOT
 from harness import toolchain
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.certificates import Certificates
 from harness.jvm import SIMPLE_LOGGER
 from harness.kafka import ApacheKafka
 from harness.ports import free_ports
 
-SETTINGS = {
+PROMPT = {
     "group.initial.rebalance.delay.ms": "0",
     "log.initial.task.delay.ms": "500",
     "log.segment.delete.delay.ms": "100",
 }
 """For both brokers: groups form at once, and deleted topics leave the disk before the next run."""
+SETTINGS = PROMPT | NO_SYNC
+"""Neither broker syncs, except for a topic that sets `flush.messages`."""
 KAFKA_DEFAULTS = {
     "num.network.threads": "3",
     "num.io.threads": "8",
@@ -78,13 +80,21 @@ class Barnabas(BarnabasBroker):
 
     name = "Barnabas"
 
-    def __init__(self, environment: Path, directory: Path, settings: dict[str, str], *, shared: bool) -> None:
+    def __init__(
+        self,
+        environment: Path,
+        directory: Path,
+        settings: dict[str, str],
+        *,
+        shared: bool,
+        common: dict[str, str] = SETTINGS,
+    ) -> None:
         prefix = slow_disk.command_prefix(directory) if shared else []
         super().__init__(directory, program=[*prefix, *ISOLATED, str(environment / "bin" / "barnabas")])
         self.environment = environment
         self.port, self.tls_port = free_ports(2)
         plaintext = {"listeners": f"PLAINTEXT://{self.bootstrap}"}
-        self._overrides = SETTINGS | settings | (tls_settings(self) if shared else plaintext)
+        self._overrides = common | settings | (tls_settings(self) if shared else plaintext)
 
     def command(self) -> list[str]:
         return [word for word in super().command() if word not in ("--listen", self.bootstrap)]
@@ -93,8 +103,10 @@ class Barnabas(BarnabasBroker):
 class Kafka(ApacheKafka):
     name = "Apache Kafka"
 
-    def __init__(self, directory: Path, settings: dict[str, str], *, shared: bool) -> None:
-        super().__init__(directory, overrides=SETTINGS | KAFKA_DEFAULTS | settings)
+    def __init__(
+        self, directory: Path, settings: dict[str, str], *, shared: bool, common: dict[str, str] = SETTINGS
+    ) -> None:
+        super().__init__(directory, overrides=common | KAFKA_DEFAULTS | settings)
         self.port, self.controller_port, self.tls_port = free_ports(3)
         self._prefix = slow_disk.command_prefix(directory) if shared else []
         if shared:

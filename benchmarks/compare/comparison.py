@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from benchmarks.compare import host
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.results import PEER, Figures, Results
-from benchmarks.tables import ROUNDS_MIN
+from benchmarks.tables import NEITHER_SYNCS, ROUNDS_MIN
 
 Measure = Callable[[float], Figures]
 """Applies load for a number of seconds."""
@@ -29,6 +29,7 @@ class Workload:
     """One table of the report.
 
     Attributes:
+        syncs: says which brokers sync.
         metrics: heading by figure.
         own_metrics: the same for figures that only Barnabas's rounds have.
         repeated_cases: cases that repeat another row, and are measured only if `--cases` asks for them.
@@ -45,6 +46,7 @@ class Workload:
     method: str
     metrics: dict[str, str]
     cases: dict[str, Case]
+    syncs: str = NEITHER_SYNCS
     own_metrics: dict[str, str] = field(default_factory=dict)
     repeated_cases: tuple[str, ...] = ()
     warm_up_s: float = 0

@@ -11,8 +11,10 @@ from pathlib import Path
 
 from benchmarks.compare.host import ROOT
 from benchmarks.compare.results import OURS, Results
+from benchmarks.tables import NEITHER_SYNCS, UNSYNCED
 
 TIMEOUT_S = 900
+TEST_BROKERS = "Test brokers do not sync."
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -20,6 +22,7 @@ class Program:
     """One section of the report.
 
     Attributes:
+        syncs: says which brokers sync.
         installs: it takes `--python` and installs Barnabas itself. The others run the checkout.
         runs_on_request: to save time, it runs only if `--workloads` names it.
         options, quick_options: its arguments in a normal run, and with `--quick`.
@@ -28,6 +31,7 @@ class Program:
     title: str
     module: str
     method: str
+    syncs: str
     installs: bool = False
     runs_on_request: bool = False
     options: str = ""
@@ -66,9 +70,22 @@ def _run_in_own_group(command: list[str]) -> tuple[int | None, str]:
 
 
 PROGRAMS = {
+    "defaults": Program(
+        title="Both brokers at their defaults",
+        module="benchmarks.defaults",
+        syncs="Barnabas syncs records and offset commits before it responds, and Apache Kafka does not.",
+        quick_options="--quick",
+        installs=True,
+        method="This is the only table in which the brokers give different guarantees. Neither has a flush"
+        " setting, so only Barnabas's acknowledged records survive a power failure. Its rates therefore"
+        " depend on how fast the disk syncs. Both brokers are started for this table. The clients are those"
+        " of the librdkafka and Java sections, on 12 partitions unless the case says otherwise. In the first"
+        " case, the producer sends a record only after the previous one is acknowledged.",
+    ),
     "scale": Program(
         title="Scale",
         module="benchmarks.scale",
+        syncs=UNSYNCED,
         runs_on_request=True,
         options="--seconds 0.3",
         quick_options="--factors 1 --seconds 0.1",
@@ -85,6 +102,7 @@ PROGRAMS = {
     "cluster": Program(
         title="Clusters",
         module="benchmarks.cluster",
+        syncs=f"{NEITHER_SYNCS} The exception is the row with `flush.messages=1`, where both do.",
         options="--partitions 1000 --fewer-rows",
         quick_options="--quick --partitions 1000 --fewer-rows",
         installs=True,
@@ -101,6 +119,7 @@ PROGRAMS = {
     "settings": Program(
         title="Production settings",
         module="benchmarks.production_settings",
+        syncs=NEITHER_SYNCS,
         quick_options="--rounds 1 --warm-up 0",
         installs=True,
         method="Each case runs on Barnabas without a setting, and on Barnabas and Apache Kafka with it, in"
@@ -112,6 +131,7 @@ PROGRAMS = {
     "bulk-reads": Program(
         title="The limits of catching up",
         module="benchmarks.bulk_reads",
+        syncs=UNSYNCED,
         quick_options="--rounds 1",
         method="Four connections repeatedly fetch 170 KB from each of 12 partitions. Barnabas is compared"
         " with a bare server that parses nothing, and sends a stored response with one `sendfile` call on a"
@@ -121,6 +141,7 @@ PROGRAMS = {
     "links": Program(
         title="Far and slow links",
         module="benchmarks.links",
+        syncs=NEITHER_SYNCS,
         runs_on_request=True,
         quick_options="--seconds 10",
         method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions, once,"
@@ -133,6 +154,7 @@ PROGRAMS = {
     "test-brokers": Program(
         title="Test brokers",
         module="benchmarks.testing_kit",
+        syncs=TEST_BROKERS,
         options="--rounds 9 --brokers 300",
         quick_options="--rounds 1 --brokers 10",
         method="`barnabas serve`, a test broker and a three-broker test cluster take turns to start, each"
@@ -143,6 +165,7 @@ PROGRAMS = {
     "test-libraries": Program(
         title="Test libraries",
         module="benchmarks.testing_libraries",
+        syncs=TEST_BROKERS,
         runs_on_request=True,
         quick_options="--rounds 2",
         method="A Python, a Java, a Go and a Node.js process take turns to start a broker, timed until the"
@@ -152,6 +175,7 @@ PROGRAMS = {
     "registry": Program(
         title="Schema registry",
         module="benchmarks.schema_registry",
+        syncs=TEST_BROKERS,
         options="--rounds 9 --schemas 2000",
         quick_options="--rounds 1 --schemas 200",
         method="A test broker with a registry and `barnabas serve` take turns to start. Then schemas are"
@@ -162,6 +186,7 @@ PROGRAMS = {
     "tiered": Program(
         title="Tiered storage",
         module="benchmarks.tiered",
+        syncs=UNSYNCED,
         options="--mib 512",
         quick_options="--mib 512 --rounds 1",
         method="MinIO on loopback holds a topic of 512 MiB, twice the broker's download cache. A scan in"
@@ -174,6 +199,7 @@ PROGRAMS = {
     "security": Program(
         title="ACLs and quotas",
         module="benchmarks.security",
+        syncs=UNSYNCED,
         options="--seconds 20",
         quick_options="--seconds 5",
         method="A Barnabas with ACLs or quotas is compared with one without; ratios are medians of nine"
@@ -184,6 +210,7 @@ PROGRAMS = {
     "kerberos": Program(
         title="Kerberos",
         module="benchmarks.kerberos",
+        syncs=TEST_BROKERS,
         quick_options="--rounds 1",
         method="There are nine alternating rounds. A test broker is started with and without `kerberos=True`."
         " Then 1,000 connections in turn log in to one broker, with GSSAPI or with PLAIN.",
@@ -191,6 +218,7 @@ PROGRAMS = {
     "production-settings": Program(
         title="Production settings",
         module="benchmarks.production_settings",
+        syncs=NEITHER_SYNCS,
         installs=True,
         runs_on_request=True,
         quick_options="--rounds 1 --warm-up 0",
@@ -201,6 +229,7 @@ PROGRAMS = {
     "scrub": Program(
         title="Scrub",
         module="benchmarks.scrub",
+        syncs=UNSYNCED,
         options="--rounds 6 --seconds 0.3",
         quick_options="--rounds 1 --seconds 0.1",
         method="Two brokers hold 200 MB in the page cache. One continuously scrubs (verifies) its logs at the"
@@ -210,6 +239,7 @@ PROGRAMS = {
     "backup": Program(
         title="Backups",
         module="benchmarks.backup",
+        syncs=UNSYNCED,
         quick_options="--quick",
         method="A running broker with 16 KB batches in the page cache is backed up once to the same disk. The"
         " plain copy is `cp -a` and `sync -f`, which verify nothing. The pause is the longest round trip of a"
@@ -218,6 +248,7 @@ PROGRAMS = {
     "search": Program(
         title="Finding a record",
         module="benchmarks.search",
+        syncs=UNSYNCED,
         quick_options="--quick",
         method="librdkafka writes values of 200 bytes to six partitions, each record with a key of its own."
         " `barnabas consume --key` and `kcat | grep` then take turns to find one key, six times each, and"
@@ -229,6 +260,7 @@ PROGRAMS = {
     "console": Program(
         title="Web console",
         module="benchmarks.console",
+        syncs=UNSYNCED,
         options="--rounds 3",
         quick_options="--parked 100 --rounds 1",
         method="The table gives the latency of a client that sends 2,000 small fetches a second, while"

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.compare.programs import PROGRAMS
-from benchmarks.compare.report import AIM, render, wrap
+from benchmarks.compare.report import AIM, render, section, wrap
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS, lifecycle
 from benchmarks.tables import CONFIDENCE, ROUNDS_MIN, ratio_text, summary, table
@@ -83,6 +83,23 @@ def publish(results: Results, root: Path) -> None:
         print(f"the page keeps its earlier tables of {','.join(carried)}", file=sys.stderr)
     if missing := [name for name in WORKLOADS if not results.select("case", workload=name)]:
         print(f"the page lacks {','.join(missing)}; add them with --resume", file=sys.stderr)
+
+
+def publish_tables(results: Results, root: Path) -> None:
+    """Put the sections of a run's workloads into the page, and leave its other sections as they are."""
+    if failed := results.failed_workloads():
+        raise SystemExit(f"nothing is published, because {','.join(failed)} failed")
+    published, about = root / "docs" / "benchmarks.md", results.about()
+    facts = (f"{key}: {about[key]}" for key in ("Command", OURS, "Hardware", "Date", "Other CPU use"))
+    note = wrap(f"{OTHER_RUN}. {'. '.join(facts)}" + ("" if about["Other CPU use"].endswith("*") else "."))
+    introduction, *found = re.split(r"\n\n(?=## )", published.read_text())
+    sections = {text.partition("\n")[0].removeprefix("## "): text for text in found}
+    workloads = WORKLOADS | PROGRAMS
+    for name, workload in workloads.items():
+        if text := section(results, name):
+            sections[workload.title] = page(f"{text}\n\n{note}")
+    titles = dict.fromkeys([*(workload.title for workload in workloads.values()), *sections])
+    published.write_text("\n\n".join([introduction, *(sections[one] for one in titles if one in sections)]))
 
 
 def carried_sections(results: Results, published: str) -> dict[str, str]:
@@ -164,6 +181,8 @@ def readme_section(results: Results) -> str:
         "One Barnabas node and one Apache Kafka node were compared in one run. Clients and brokers shared"
         f" the machine's {cores}cores."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
+        + " Neither broker syncs before it responds, except in rows that say synced, where both do."
+        + " Barnabas syncs by default, so its other rates are for `--no-sync`."
         + " Clients have default settings. The rates are for 12 partitions, after Kafka's JIT compiler had"
         + " warmed up. A ratio is the median over alternating, paired rounds. The parentheses and ± give"
         + f" {CONFIDENCE:.0%} confidence intervals of the medians, or the range for startup and memory, which"

@@ -19,7 +19,7 @@ from pathlib import Path
 from benchmarks.compare import brokers, host
 from benchmarks.compare.comparison import ROUNDS, SECONDS, Comparison, reason_of
 from benchmarks.compare.programs import PROGRAMS
-from benchmarks.compare.publishing import publish
+from benchmarks.compare.publishing import publish, publish_tables
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS
@@ -41,7 +41,7 @@ def main() -> int:
         print("brokers: " + ", ".join(BROKERS))
         return 0
     if options.report:
-        print(write_report(Results(options.report), options.publish))
+        print(write_report(Results(options.report), options.publisher))
         return 0
     output = options.resume or options.output or host.ROOT / ".bench" / time.strftime("%Y%m%d-%H%M%S")
     directory = (options.directory or output).resolve()
@@ -71,7 +71,7 @@ def main() -> int:
         with recorded(name, results):
             PROGRAMS[name].run(name, options.python, results, quick=options.quick)
     finish(results, busy)
-    print(write_report(results, options.publish))
+    print(write_report(results, options.publisher))
     if failed := results.failed_workloads():
         print(f"failed: {','.join(failed)}; repeat them with --resume {output} --workloads", file=sys.stderr)
     return 1 if results.select("failed", server=OURS) else 0
@@ -133,7 +133,7 @@ def recorded(name: str, results: Results) -> Iterator[None]:
         traceback.print_exc()
         results.add(workload=name, case="all", server=OURS, failed=reason_of(error))
     results.add(workload=name, finished_in_s=time.monotonic() - began)
-    write_report(results, should_publish=False)
+    write_report(results)
 
 
 def compare(options: argparse.Namespace, scratch: Path, launchers: list[Launcher], results: Results) -> None:
@@ -159,13 +159,13 @@ def compare(options: argparse.Namespace, scratch: Path, launchers: list[Launcher
                 comparison.run(name, workload, made)
 
 
-def write_report(results: Results, should_publish: bool) -> Path:
+def write_report(results: Results, publisher: Callable[[Results, Path], None] | None = None) -> Path:
     if "servers" in results.about():
         sys.exit(f"{results.path} has the workloads of an earlier version; use that version to report it")
     path = results.path.with_name("results.md")
     path.write_text(render(results))
-    if should_publish:
-        publish(results, host.ROOT)
+    if publisher is not None:
+        publisher(results, host.ROOT)
     return path
 
 
@@ -225,10 +225,18 @@ def parse(arguments: list[str]) -> argparse.Namespace:
         action="store_true",
         help="measure all but scale, links and test-libraries; rewrite the published figures",
     )
+    add(
+        "--publish-tables",
+        action="store_true",
+        help="put only the tables of --workloads into docs/benchmarks.md, and keep its other tables",
+    )
     add("--resume", type=Path, metavar="DIRECTORY", help="measure workloads again, into the run in DIRECTORY")
     add("--report", type=Path, help="only write the report for a results.jsonl")
     add("--list", action="store_true", help="list the workloads and brokers")
     options = parser.parse_args(arguments)
+    if options.publish_tables and (options.publish or options.quick):
+        parser.error("--publish-tables excludes --publish and --quick")
+    options.publisher = publish_tables if options.publish_tables else publish if options.publish else None
     if options.resume:
         if not (options.resume / "results.jsonl").is_file():
             parser.error(f"{options.resume} has no results.jsonl")

@@ -136,7 +136,7 @@ def prepared(shape: Produce | Fetch | Commit) -> Iterator[tuple[Broker, m.Messag
     with tempfile.TemporaryDirectory() as directory:
         overrides = [f"log.dirs={directory}", "listeners=PLAINTEXT://127.0.0.1:0"]
         clock = ManualClock(time.time_ns() // 1_000_000) if isinstance(shape, Idle) else None
-        broker = Broker(load_settings(files=[], environ={}, overrides=overrides), clock=clock)
+        broker = Broker(load_settings(files=[], environ={}, overrides=overrides, no_sync=True), clock=clock)
         broker.start()
         try:
             broker._controller.create_topics([TopicCreation(name="orders", num_partitions=shape.partitions)])

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from barnabas.cli.output import Column, print_table
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.certificates import Certificates
 from harness.toolchain import ToolchainMissingError
 from tools.demo import experiments, on_kafka
@@ -34,7 +34,7 @@ def _broker(
     directory: Path, name: str, overrides: dict[str, str]
 ) -> Iterator[tuple[BarnabasBroker, BrokerSide]]:
     request_log = directory / f"{name}-requests.log"
-    overrides = {"request.log.file": str(request_log), **overrides}
+    overrides = {"request.log.file": str(request_log), **NO_SYNC, **overrides}
     with BarnabasBroker(directory / name, overrides=overrides) as broker:
         yield broker, BrokerSide(broker.data_dir, request_log, broker.pid)
 

@@ -11,13 +11,14 @@ import org.apache.kafka.common.serialization.*;
  * BOOTSTRAP TOPIC PARTITIONS RECORDS_FILE SECONDS [PRODUCER_SETTING VALUE]
  *
  * With the setting committing.groups, that many groups commit after each poll, as Spring's listeners do. A second
- * setting, rate, limits the records per second.
+ * setting, rate, limits the records per second. With waits, each send waits for its acknowledgement.
  */
 public class Pipeline {
     static final int LAG_MAX = 50_000;
     static final byte[] TYPE = "order".getBytes();
     volatile long received, total = Long.MAX_VALUE;
     int committingGroups, rate;
+    boolean waits;
 
     public static void main(String[] unused) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> check(error));
@@ -43,6 +44,7 @@ public class Pipeline {
         for (int i = 5; i < args.length; i += 2) {
             if (args[i].equals("committing.groups")) committingGroups = Integer.parseInt(args[i + 1]);
             else if (args[i].equals("rate")) rate = Integer.parseInt(args[i + 1]);
+            else if (args[i].equals("waits")) waits = Boolean.parseBoolean(args[i + 1]);
             else producing.put(args[i], args[i + 1]);
         }
         var consumers = new ArrayList<KafkaConsumer<byte[], byte[]>>();
@@ -88,7 +90,12 @@ public class Pipeline {
             byte[][] fields = records[(int) (sent % records.length)];
             var record = new ProducerRecord<>(topic, fields[0], fields[1]);
             record.headers().add("trace", fields[2]).add("type", TYPE);
-            producer.send(record, (metadata, error) -> check(error));
+            var sending = producer.send(record, (metadata, error) -> check(error));
+            try {
+                if (waits) sending.get();
+            } catch (Exception error) {
+                check(error);
+            }
         }
         total = sent;
     }

@@ -13,6 +13,7 @@ from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.results import OURS, Figures
 from benchmarks.compare.slow_disk import delayed_syncs
 from benchmarks.compare.workloads import clients, raw
+from benchmarks.tables import BOTH_SYNC
 from benchmarks.traffic import BenchmarkError, Produce, batch
 
 CONFIGS = {"flush.messages": "1"}
@@ -95,6 +96,7 @@ RAW = Workload(
     " without a broker, run after each of Barnabas's rounds: it appends one request of every connection with"
     " one write to each file, and then syncs the files one after another. A broker that syncs files in"
     " parallel can exceed it.",
+    syncs=BOTH_SYNC,
     metrics=raw.METRICS,
     own_metrics={"limit_per_s": "Limit, requests/s", "limit_share": "Barnabas / limit"},
     cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()},
@@ -110,6 +112,7 @@ SLOW_DISK = Workload(
     method="Synced Produce is repeated while a preloaded library makes each `fsync` and `fdatasync` of both"
     f" brokers first sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network"
     " storage. A round fails if responses arrive faster than the sleep allows.",
+    syncs=BOTH_SYNC,
     metrics=raw.METRICS,
     cases={
         name: partial(on_slow_disk, SHAPES[name])
@@ -125,6 +128,7 @@ LONE_PRODUCER = Workload(
     f" `flush.messages=1`, while each sync first sleeps for {SLOW_SYNC_MS} ms. Kafka sustains that rate only"
     " if a limit on requests in flight makes the producer build batches. Latency is measured as under"
     " End-to-end latency.",
+    syncs=BOTH_SYNC,
     metrics=clients.LATENCIES,
     cases={f"One producer, {one}": partial(lone_producer, one) for one in LONE_SETTINGS},
     repeated_cases=(f"One producer, {LONE_SETTINGS[0]}",),
@@ -134,6 +138,7 @@ LONE_PRODUCER = Workload(
 JAVA = Workload(
     title="Java client, synced",
     method="A Java producer and consumer group with default settings use a topic with `flush.messages=1`.",
+    syncs=BOTH_SYNC,
     metrics=clients.METRICS,
     cases={"12 partitions": partial(clients.pipeline, java=True, configs=CONFIGS)},
     warm_up_s=10,

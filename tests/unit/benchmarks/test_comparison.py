@@ -12,7 +12,7 @@ from benchmarks import links, release_rates
 from benchmarks.compare.comparison import Comparison, Workload, is_idle, stayed_idle
 from benchmarks.compare.host import ROOT
 from benchmarks.compare.programs import PROGRAMS, Program
-from benchmarks.compare.publishing import LABELS, OTHER_RUN, ROWS, Row, label_of, publish
+from benchmarks.compare.publishing import LABELS, OTHER_RUN, ROWS, Row, label_of, publish, publish_tables
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.run import begin, parse, recorded
@@ -140,7 +140,7 @@ def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(
     with recorded("java", results):
         raise BenchmarkError("no broker")
     with recorded("scrub", results):
-        Program(title="", module="no_such_module", method="").run("scrub", "", results, quick=False)
+        Program(title="", module="no_such_module", method="", syncs="").run("scrub", "", results, quick=False)
     report = (tmp_path / "results.md").read_text()
     assert "kept" in report
     assert "BenchmarkError: no broker" in report
@@ -259,6 +259,31 @@ def test_a_program_that_the_run_lacks_keeps_its_published_table_with_one_note(tm
         assert page.count(OTHER_RUN) == 1
         assert "the second scrub" in page
         assert "the first" not in page
+
+
+def test_publishing_one_table_leaves_the_others_as_they_are(tmp_path, results):
+    (tmp_path / "docs").mkdir()
+    before = "# Benchmarks\n\n## Java client\n\n| 1 |\n\n## Scrub\n\n| 2 |\n\n## Setup\n\n| 3 |\n"
+    (page := tmp_path / "docs" / "benchmarks.md").write_text(before)
+    results.add(about=dict.fromkeys(("Command", "Barnabas", "Hardware", "Date", "Other CPU use"), "x"))
+    for rate in ("old", "new"):
+        results.remove(["defaults"])
+        results.add(workload="defaults", output=f"| Case | Rate |\n| --- | --- |\n| Java | {rate} |")
+        publish_tables(results, tmp_path)
+        added = re.search(r"(?s)## Both brokers at their defaults\n.*?(?=## Scrub)", page.read_text())[0]
+        assert f"| Java | {rate} |\n\n{OTHER_RUN}" in added
+        assert page.read_text().replace(added, "") == before
+    results.add(workload="defaults", case="all", server="Barnabas", failed="exit status 1")
+    with pytest.raises(SystemExit, match="nothing is published"):
+        publish_tables(results, tmp_path)
+
+
+def test_every_published_table_says_which_brokers_sync():
+    sections = (ROOT / "docs" / "benchmarks.md").read_text().split("\n## ")[1:-1]
+    labels = {workload.title: workload.syncs for workload in (WORKLOADS | PROGRAMS).values()}
+    assert len(sections) > 30
+    for text in sections:
+        assert f"**{labels[text.splitlines()[0]]}**" in text
 
 
 def test_a_compacted_log_must_have_exactly_the_latest_records():
