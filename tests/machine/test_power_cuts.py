@@ -40,12 +40,13 @@ SETTINGS = {
     "log.segment.delete.delay.ms": "500",
     "log.flush.offset.checkpoint.interval.ms": "2000",
 }
-DURABLE = SETTINGS | {"log.flush.interval.messages": "1"}
 EARLY_WRITEBACK = """
 modprobe xfs
 sysctl --quiet vm.dirty_expire_centisecs=100 vm.dirty_writeback_centisecs=50 fs.xfs.xfssyncd_centisecs=100
 """
 """So that a copy also has data that nobody synced, and XFS need not replay the whole load to mount it."""
+
+UNIT = "/etc/systemd/system/barnabas.service"
 
 WAIT = """
 until [ "$(ss -Htln sport 9092)" ] && kcat -b 10.0.2.15:9092 -L > /dev/null; do
@@ -64,7 +65,7 @@ class Node:
         self.cutter = Cutter(folder, lambda disks: Guest(folder, debian_system, [opt, *disks], {port: 9092}))
         self.guest = self.cutter.guest
 
-    def set_up(self, file_system, settings):
+    def set_up(self, file_system, options):
         self.guest.run(EARLY_WRITEBACK)
         mount_new_disk(self.guest, "/dev/vdc", file_system, DATA)
         mount_new_disk(self.guest, "/dev/vdd", file_system, BACKUPS)
@@ -74,12 +75,13 @@ class Node:
             "advertised.listeners": f"PLAINTEXT://{self.address}",
         }
         lines = "".join(
-            f"{key}={text}\n" for key, text in (settings | listeners | {"log.dirs": DATA}).items()
+            f"{key}={text}\n" for key, text in (SETTINGS | listeners | {"log.dirs": DATA}).items()
         )
         self.guest.run("cat > /etc/barnabas/server.properties", lines.encode())
         self.guest.run(
             f"{KILL_FOR_A_REFUSED_CALL}\nchown barnabas {BACKUPS}\n"
-            "cp /opt/clones/new/deploy/barnabas.service /etc/systemd/system/; systemctl daemon-reload\n"
+            f"sed '/^ExecStart=/s/$/ {options}/' /opt/clones/new/deploy/barnabas.service > {UNIT}\n"
+            "systemctl daemon-reload\n"
             f"systemctl enable barnabas; sync; systemctl start barnabas{WAIT}"
         )
 
@@ -94,11 +96,11 @@ class Node:
 
 
 @contextmanager
-def started(folder, debian_system, releases, file_system, settings):
+def started(folder, debian_system, releases, file_system, options=""):
     with reserved_port() as port:
         node = Node(folder, debian_system, releases, port)
         with node.guest:
-            node.set_up(file_system, settings)
+            node.set_up(file_system, options)
             yield node
     shutil.rmtree(folder)  # only a failure's disks are worth their space
 
@@ -109,14 +111,14 @@ def barnabas(*arguments):
     return subprocess.run(command, **output, timeout=TIMEOUT_S, check=False)
 
 
-def recover(data, settings=DURABLE):
+def recover(data):
     """Return what a broker serves from a copy of a data directory, and what it and `doctor` complain of."""
     complaints = []
     copy = data.with_name(f"{data.name}-served")
     subprocess.run(["cp", "--archive", data, copy], check=True)
     if (before := barnabas("doctor", copy)).returncode:
         complaints.append(f"doctor before the startup: {before.stdout}")
-    broker = BarnabasBroker(copy.with_name(f"{data.name}-log"), data_dir=copy, overrides=settings)
+    broker = BarnabasBroker(copy.with_name(f"{data.name}-log"), data_dir=copy, overrides=SETTINGS)
     broker.start(120)
     try:
         found = read_all(broker.bootstrap)
@@ -171,7 +173,7 @@ def restore_outcome(data, backup, states):
     "file_system", [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in ("ext4", "xfs")]
 )
 def test_a_cut_loses_nothing_acknowledged_and_raises_no_alarm(file_system, tmp_path, debian_system, releases):
-    with started(tmp_path, debian_system, releases, file_system, DURABLE) as node:
+    with started(tmp_path, debian_system, releases, file_system) as node:
         guest, cutter, cuts = node.guest, node.cutter, {}
         with Workload(node.address) as workload:
             cuts["load"] = node.cuts_under_load(workload, LOAD_CUTS)
@@ -221,16 +223,16 @@ def test_a_cut_loses_nothing_acknowledged_and_raises_no_alarm(file_system, tmp_p
 
 
 @pytest.mark.parametrize("file_system", ["ext4", "xfs"])
-def test_with_the_default_settings_a_cut_loses_something_and_the_broker_still_starts(
+def test_with_no_sync_a_cut_loses_something_and_the_broker_still_starts(
     file_system, tmp_path, debian_system, releases
 ):
-    with started(tmp_path, debian_system, releases, file_system, SETTINGS) as node:
+    with started(tmp_path, debian_system, releases, file_system, "--no-sync") as node:
         with Workload(node.address) as workload:
             cuts = node.cuts_under_load(workload, 4)
         node.guest.run("systemctl stop barnabas")
         lost = []
         for cut in cuts:
-            found, _ = recover(node.cutter.files(cut, "data"), SETTINGS)
+            found, _ = recover(node.cutter.files(cut, "data"))
             lost.append(wrong_streams(found, cut.progress, cut.progress))
         print("lost:", lost)
         assert any("Records" in streams for streams in lost)
