@@ -1,6 +1,7 @@
 """Which brokers sync before they acknowledge, whose value wins, and how a broker reports it."""
 
 import logging
+import os
 
 import pytest
 
@@ -9,7 +10,8 @@ from barnabas.cli.serve_options import parse_serve_options
 from barnabas.config.definitions import ConfigSource
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
-from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.system import disk, file_calls
+from barnabas.testing import KafkaBroker, KafkaCluster, node_program
 from harness.cluster import topic_request
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
@@ -158,6 +160,20 @@ def test_startup_warns_that_a_flush_interval_alone_does_not_stop_the_syncs(inter
 def test_a_test_broker_keeps_kafkas_default(start):
     with start(topics=["t"]) as kafka, wire_to(kafka) as wire:
         assert described(wire, TOPIC, "t") == ((NEVER, DEFAULT), [(NEVER, DEFAULT)])
+
+
+def test_a_test_broker_syncs_no_file_and_no_directory(tmp_path, monkeypatch):
+    synced = []
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, synced.append, raising=False)
+    for module, name in ((file_calls, "_sync_once"), (disk, "sync_volume")):
+        monkeypatch.setattr(module, name, getattr(module, name))  # restored after the test
+    node_program.skip_syncs()
+    with ThreadedBroker(tmp_path) as running, Wire(running.port) as wire:
+        wire.make_topic("t")
+        wire.produce_values("t", [b"v"])
+    assert running.clean
+    assert synced == []
 
 
 @pytest.mark.parametrize(("own", "expected"), [({}, ("1", STATIC)), ({"flush_messages": "9"}, ("9", 1))])

@@ -81,13 +81,17 @@ def _settings_of(order: Mapping[str, Any]) -> Settings:
     return settings
 
 
+def skip_syncs() -> None:
+    """Make every sync of this process a no-op. The data is temporary, and the page cache survives kill -9."""
+    vars(file_calls)["_sync_once"] = vars(disk)["sync_volume"] = lambda *_, **__: True
+
+
 def run(channel: socket.socket) -> None:
     """Run a broker or controller in this process, and return when it has stopped.
 
     The test process sends the settings to use over `channel`.
     """
-    # The data is temporary, and the page cache survives kill -9.
-    vars(file_calls)["sync"] = vars(disk)["sync_volume"] = lambda *_, **__: True
+    skip_syncs()
 
     def send(**fields: object) -> None:
         channel.sendall(json.dumps(fields).encode() + b"\n")
