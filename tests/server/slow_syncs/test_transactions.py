@@ -1,10 +1,13 @@
-"""A standalone broker responds to EndTxn when consumers can see the outcome."""
+"""Transactions on a slow disk: EndTxn responds when the outcome is visible, and leaves nothing open."""
 
 import errno
+from functools import partial
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.coordinator.groups.coordinator import GroupCoordinator
+from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.cluster import eventually
@@ -84,3 +87,44 @@ def test_a_marker_that_fails_does_not_fail_or_delay_the_commit(stage):
     stage.disk.error = OSError(errno.EIO, "Input/output error")
     stage.disk.release()
     producer.adopt(producer.wire.receive())
+
+
+def test_offsets_do_not_follow_a_marker_that_waits_for_the_topic_id(stage, monkeypatch):
+    """They would stay pending forever. In a cluster, the verdict and the marker use separate connections."""
+    admit, end_transaction = TransactionCoordinator.admit, GroupCoordinator.end_transaction
+    verdicts, markers = [], []
+
+    def admit_late(self, *arguments, adds):
+        *rest, done = arguments
+        admit(
+            self, *rest, done if markers else lambda codes: verdicts.append(partial(done, codes)), adds=adds
+        )
+
+    def end_first(self, *arguments):
+        end_transaction(self, *arguments)
+        markers.append(arguments)
+        while verdicts:
+            verdicts.pop()()
+
+    monkeypatch.setattr(TransactionCoordinator, "admit", admit_late)
+    monkeypatch.setattr(GroupCoordinator, "end_transaction", end_first)
+    stage.find_coordinator()
+    producer, committer = Producer(stage), stage.client()
+    names = {"transactional_id": "t", "group_id": "billing", **producer.identity}
+    assert producer.wire.ask(m.AddOffsetsToTxnRequest(**names), 3).error_code == ErrorCode.NONE
+    stage.disk.hold("__consumer_offsets-0/partition.metadata.tmp")
+    partition = m.TxnOffsetCommitRequestTxnOffsetCommitRequestPartition(committed_offset=1)
+    topic = m.TxnOffsetCommitRequestTxnOffsetCommitRequestTopic(name=TOPIC, partitions=[partition])
+    committer.send(m.TxnOffsetCommitRequest(topics=[topic], **names), 3)
+    stage.settle()
+    producer.wire.send(m.EndTxnRequest(transactional_id="t", committed=False, **producer.identity), 3)
+    eventually(lambda: markers, "the marker")
+    stage.disk.wait_for_sync()
+    stage.settle()
+    stage.disk.release()
+    assert producer.wire.receive().error_code == ErrorCode.NONE
+    committer.receive()
+    asked = m.OffsetFetchRequestOffsetFetchRequestTopic(name=TOPIC, partition_indexes=[0])
+    fetch = m.OffsetFetchRequest(group_id="billing", topics=[asked], require_stable=True)
+    (found,) = stage.admin.ask(fetch, 7).topics[0].partitions
+    assert (found.error_code, found.committed_offset) == (ErrorCode.NONE, -1)

@@ -18,6 +18,7 @@ Versions
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_transactional_offsets
@@ -105,6 +106,9 @@ def _admit(context: RequestContext, request: messages.TxnOffsetCommitRequest) ->
     hosted = services.replicas.partitions
     # The verification guard is stored in the log. Without it, a marker could overtake this commit unnoticed.
     hosted.open_if_waiting(*partition)
+    if (opened := hosted.by_name.get(partition)) is not None and not opened.log.topic_id_durable:
+        # A marker that waits for the topic id has not reached the guard, but would be appended first.
+        yield from wait_for(partial(services.replicas.logs.store_topic_id, opened.log))
     if hosted.is_pending_leader(*partition):
         return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     if partition not in hosted.by_name:
