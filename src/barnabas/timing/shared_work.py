@@ -1,6 +1,7 @@
 """Lets everyone who needs the same background work share one run of it."""
 
 from collections.abc import Callable, Hashable
+from contextlib import ExitStack
 
 from barnabas.system.worker import RunBlocking
 from barnabas.timing.steps import StepRunner, Steps
@@ -39,5 +40,6 @@ class SharedWork:
         self._end(key)
 
     def _end(self, key: Hashable) -> None:
-        for then in self._waiting.pop(key):
-            then(None)
+        with ExitStack() as calls:  # it makes the rest even if one raises
+            for then in reversed(self._waiting.pop(key)):
+                calls.callback(then, None)
