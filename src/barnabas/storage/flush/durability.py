@@ -9,7 +9,6 @@ unsynced until a flush that began after it has succeeded.
 """
 
 from collections.abc import Callable
-from threading import RLock
 
 from barnabas.storage.flush.work import FlushWork
 from barnabas.storage.log_directory import LogDirectory
@@ -18,6 +17,7 @@ from barnabas.storage.producer_state.states import ProducerStates
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segment_factory import SegmentFactory
 from barnabas.storage.segments import Segments
+from barnabas.system.sync_turn import SyncTurn
 
 
 class Durability:
@@ -66,7 +66,7 @@ class Durability:
     ) -> None:
         self._factory = factory
         self._segments = segments
-        self._turn = RLock()
+        self._turn = SyncTurn()
         self.recovery_point = recovery_point
         self.checkpointed_point = recovery_point
         self.last_flushed_ms = factory.clock.monotonic_ms()
@@ -100,7 +100,7 @@ class Durability:
 
     def continue_in(self, end_offset: int) -> None:
         """Record a move to a fully synced copy in another log directory, which ends at `end_offset`."""
-        self._turn = RLock()  # a sync of the old files may hang
+        self._turn = SyncTurn()  # a sync of the old files may hang
         self.recovery_point = end_offset
         self._indexes_unsynced.clear()
         self._names_synced = self._names_changed

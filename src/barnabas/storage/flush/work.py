@@ -10,12 +10,12 @@ once one has failed, so does every later flush in that log directory.
 
 import errno
 from collections.abc import Callable, Iterable
-from threading import RLock
 
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.region import LeasedFile
+from barnabas.system.sync_turn import SyncTurn
 
 
 class FlushWork:
@@ -52,7 +52,7 @@ class FlushWork:
         self,
         *,
         directory: LogDirectory,
-        turn: "RLock",
+        turn: SyncTurn,
         now_us: Callable[[], int],
         up_to_offset: int,
         cuts_before: int,
