@@ -17,6 +17,7 @@ from barnabas.storage.deletions import remove_tree
 from barnabas.storage.partition_metadata import read_topic_id
 from barnabas.system.disk import write_file_durably
 from barnabas.system.worker import run_inline
+from barnabas.timing.shared_work import SharedWork
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from tests.cluster import requests
@@ -230,7 +231,7 @@ def test_a_late_sync_does_not_write_the_old_topic_id_into_a_recreated_topics_log
     with Stage() as stage:
         stage.create([(2, 1, 3)])
         registry, waiting = stage.services(1).logs.registry, []
-        with mock.patch.object(registry, "_run_syncs", lambda *call: waiting.append(call)):
+        with mock.patch.object(registry, "_topic_id_writes", SharedWork(lambda *call: waiting.append(call))):
             stage.produce(b"old", to=2, acks=1)
             stage.run_until(lambda: waiting)
             for _ in range(syncs_before):

@@ -72,7 +72,7 @@ def test_on_a_replicated_partition_only_requests_without_a_producer_id_overlap(
     producer_id, appended, fast_path
 ):
     with Stage() as stage:
-        stage.create([(1, 2)], **({} if fast_path else {"flush_messages": "1"}))
+        stage.create([(1, 2)], flush_messages=str(2**63 - 1 if fast_path else 1))
         stage.produce(b"first")
         with stage.holding(2, 1):
             responses = send_together(stage, 1, numbered(stage, 8, producer_id))

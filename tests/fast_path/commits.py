@@ -284,7 +284,14 @@ def play(seed, steps, directory, corruption_rate, *, is_fast):
         # No seed controls the real page cache, and a shard that prefetches its log loads some steps later.
         stack.enter_context(mock.patch.object(log_loader, "COLD_READ_TRIES_MAX", 0))
         broker = stack.enter_context(
-            running(directory, seed=seed, is_fast=is_fast, segment_bytes=30_000, settings=settings)
+            running(
+                directory,
+                seed=seed,
+                is_fast=is_fast,
+                segment_bytes=30_000,
+                settings=settings,
+                no_sync=seed % 4 != 3,
+            )
         )
         script = Script(broker, seed, corruption_rate)
         if directory is None:

@@ -225,7 +225,7 @@ class StagedBroker(SimulatedBroker):
 
 
 @contextmanager
-def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, settings=()):
+def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, settings=(), no_sync=False):
     """Yield a started broker, on a simulated disk unless there is a directory."""
     machine = SimulatedMachine(random.Random(seed))
     machine.segment_bytes = segment_bytes
@@ -234,7 +234,9 @@ def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, sett
     overrides = [f"log.dirs={directory or ROOT}", "listeners=PLAINTEXT://localhost:9092", "node.id=1"]
     overrides += ["log.cleaner.enable=false", *settings]
     with simulated_parts(machine):
-        broker = StagedBroker(load_settings(files=[], environ={}, overrides=overrides), machine)
+        broker = StagedBroker(
+            load_settings(files=[], environ={}, overrides=overrides, no_sync=no_sync), machine
+        )
         broker.start()
         broker.machine = machine
         if not is_fast:

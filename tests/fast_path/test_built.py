@@ -44,7 +44,7 @@ def built_batch(chance, now_ms):
 
 def play(seed, directory):
     chance, seen = random.Random(seed), []
-    with running(directory, segment_bytes=20_000) as broker:
+    with running(directory, segment_bytes=20_000, no_sync=True) as broker:  # SETTINGS turn syncs on and off
         steady = Steady(broker)
         partition = steady.partition
         for _ in range(1000):

@@ -294,7 +294,7 @@ def test_a_failed_allocation_leaves_the_log_consistent_or_offline(run):
 def leaks(directory, rounds, is_durable=False):
     """Assert that a second series of mixed requests adds almost no memory or references."""
     coordinator = Coordinator()
-    settings = ["log.flush.interval.messages=1000000"] * is_durable
+    settings = [f"log.flush.interval.messages={1_000_000 if is_durable else 2**63 - 1}"]
     with running(directory, segment_bytes=100_000, settings=settings) as broker, coordinator.installed():
         postponed = broker.postpone(run_inline) if is_durable else []
         steady, waiting, reader = Steady(broker), Client(broker, "waiting"), Client(broker, "reader")

@@ -67,7 +67,7 @@ def test_list_offsets_sees_a_produce_from_earlier_in_the_same_loop_iteration(tmp
     latest = m.ListOffsetsRequestListOffsetsPartition(timestamp=-1)
     topic = m.ListOffsetsRequestListOffsetsTopic(name="t", partitions=[latest])
     request = m.ListOffsetsRequest(replica_id=-1, topics=[topic])
-    with running(tmp_path) as broker:
+    with running(tmp_path, no_sync=True) as broker:  # otherwise the record is hidden until its sync
         steady, reader = Steady(broker), Client(broker, "reader")
         with broker.receiving_together():
             steady.client.send(steady.produce_request(acks=0), PRODUCE)

@@ -21,6 +21,7 @@ def client():
         broker.replicas.take_offline(broker.partition("t", 2), "a test")
         opening = steady.batch(producer_id=7, producer_epoch=0, base_sequence=0, is_transactional=True)
         broker.partition("t", 4).append_as_leader(opening, acks=1, now_ms=broker.services.clock.wall_ms())
+        broker.settle()
         yield steady.client
 
 

@@ -35,7 +35,7 @@ THREE = (1, 2, 3)
     ids=["busy", "one connection", "idle", "small", "uncompressed", "medium", "quick codec"],
 )
 def test_only_a_busy_broker_postpones_and_only_large_compressed_batches(senders, pause_ms, batch, postponed):
-    with running() as broker:
+    with running(no_sync=True) as broker:  # so that a request waits only if it is postponed
         steady, clients, waited = Steady(broker), {name: Client(broker, name) for name in "ab"}, 0
         for name in senders:
             clients[name].send(steady.produce_request(**batch), PRODUCE)
@@ -47,7 +47,7 @@ def test_only_a_busy_broker_postpones_and_only_large_compressed_batches(senders,
 
 
 def test_the_event_loop_decompresses_what_the_workers_have_no_room_for():
-    with running() as broker:
+    with running(no_sync=True) as broker:
         steady = Steady(broker)
         clients = [Client(broker, str(number)) for number in range(30)]
         for client in clients:
@@ -70,11 +70,12 @@ MEANWHILE = {
     "a lower limit": lambda steady: steady.broker.configure("t", "max.decompressed.message.bytes", "200"),
     "another codec": lambda steady: steady.broker.configure("t", "compression.type", "lz4"),
     "syncs": lambda steady: steady.broker.configure("t", "flush.messages", "1"),
+    "fewer syncs": lambda steady: steady.broker.configure("t", "flush.messages", "1000"),
 }
 
 
 def responses_and_files(event, *, is_postponed):
-    with running(is_fast=is_postponed) as broker:
+    with running(is_fast=is_postponed, no_sync=event == "syncs") as broker:
         steady, client = Steady(broker), Client(broker, "waiting")
         steady.produce(base_sequence=0, **PRODUCER)
         request = steady.produce_request(base_sequence=1, **PRODUCER)

@@ -40,7 +40,7 @@ def test_r14_only_a_fetch_that_is_redirected_leaves_the_fast_path(rack, leader, 
     ("key", "waiting"), [("producer_byte_rate", [1, 1, 1]), ("request_percentage", [0, 0, 1])]
 )
 def test_only_a_clients_own_request_quota_keeps_its_produce_from_being_combined(key, waiting):
-    with running() as broker:
+    with running(no_sync=True) as broker:  # so that a request waits only if it is combined
         steady, clients = Steady(broker), [Client(broker, name) for name in ("first", "limited", "last")]
         broker.set_quota("client-id", "limited", key, 1e9)
         with broker.receiving_together():
@@ -61,7 +61,7 @@ def test_only_a_clients_own_request_quota_keeps_its_batches_from_the_worker_thre
 
 
 def test_a_request_quota_is_not_charged_for_the_combined_requests_of_others(monkeypatch):
-    with running() as broker:
+    with running(no_sync=True) as broker:  # so that the other response is part of the combined work
         steady, other, limited = Steady(broker), Client(broker, "other"), Client(broker, "limited")
         broker.set_quota("client-id", "limited", "request_percentage", 1.0)
         monkeypatch.setattr(other, "_end", lambda _: broker.machine.clock.advance_ms(900))

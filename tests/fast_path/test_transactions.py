@@ -95,6 +95,7 @@ def test_an_append_invalidates_its_producers_pending_verification(steady):
 def coordinator(steady):
     """The transaction has ended in partition 0, at offset 2."""
     steady.end_transaction(0, **PRODUCER)
+    steady.broker.settle()
     with (coordinator := Coordinator()).installed():
         yield coordinator
 

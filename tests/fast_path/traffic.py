@@ -539,7 +539,12 @@ def play(
     with (
         racks.installed() if racks else nullcontext(),
         running(
-            directory, seed=seed, is_fast=is_fast, segment_bytes=segment_bytes, settings=settings
+            directory,
+            seed=seed,
+            is_fast=is_fast,
+            segment_bytes=segment_bytes,
+            settings=settings,
+            no_sync=not is_durable,
         ) as broker,
     ):
         script = Script(broker, seed, is_fast, corruption_rate)

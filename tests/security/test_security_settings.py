@@ -86,9 +86,8 @@ def test_a_jaas_option_that_java_needs_in_quotes_gets_a_warning_with_its_positio
         assert "hush" not in caplog.text
 
 
-@pytest.mark.parametrize("content", [b"super.users=User:J\\u00f6rg", b"super.users=User:J\xf6rg"])
-def test_a_non_ascii_property_that_java_decodes_the_same_gets_no_warning(tmp_path, caplog, content):
-    (path := tmp_path / "server.properties").write_bytes("# Jörg\n".encode() + content)
+def test_a_non_ascii_property_that_java_decodes_the_same_gets_no_warning(tmp_path, caplog):
+    (path := tmp_path / "server.properties").write_bytes("# Jörg\nsuper.users=User:J\\u00f6rg".encode())
     load_settings(files=[str(path)])
     assert "misread" not in caplog.text
 

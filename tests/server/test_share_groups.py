@@ -17,7 +17,7 @@ from barnabas.protocol.record_batch import crc_matches, iter_batches
 from barnabas.web.metrics.shares import share_families
 from harness import security
 from harness.batches import current_batch
-from harness.broker import BarnabasBroker
+from harness.broker import NO_SYNC, BarnabasBroker
 from harness.kafka import ApacheKafka
 from harness.share import (
     ACCEPT,
@@ -217,7 +217,7 @@ def test_an_acknowledgement_that_cannot_be_stored_changes_nothing(broker):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("overrides", [{}, {"fetch.verify.crc": "true", "log.flush.interval.messages": "1"}])
+@pytest.mark.parametrize("overrides", [NO_SYNC, {"fetch.verify.crc": "true"}])
 def test_a_share_consumer_receives_all_records_of_segments_outside_the_page_cache(tmp_path, overrides):
     with BarnabasBroker(tmp_path, overrides=SMALL | overrides) as broker, connect(broker) as wire:
         member = queue(wire, "cold", 30)

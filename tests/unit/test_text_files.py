@@ -1,5 +1,6 @@
 """Each kind of text file that users write, in the encodings that they save it in."""
 
+import logging
 import os
 import sys
 from pathlib import Path
@@ -121,7 +122,8 @@ def test_a_no_break_space_inside_a_value_or_a_comment_is_read(tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems need file names to be Unicode")
-def test_a_data_directory_whose_name_is_not_utf_8_is_still_found(tmp_path):
+def test_a_data_directory_whose_name_is_not_utf_8_is_still_found(tmp_path, caplog):
+    caplog.set_level(logging.ERROR)  # pytest-xdist crashes on a captured warning that has this path
     (directory := tmp_path / "caf\udce9").mkdir()
     (directory / "meta.properties").write_bytes(b"#\xe9\nversion=1\nnode.id=1\n")
     (path := tmp_path / "f").write_bytes(b"broker.id=7\nlog.dirs=" + os.fsencode(directory))

@@ -42,6 +42,7 @@ class Clients:
     def create(self, **configs):
         configs |= {"internal_segment_bytes": "700", "index_interval_bytes": "150"}
         configs["retention_ms"] = str(self.retention_ms)
+        configs.setdefault("flush_messages", str(2**63 - 1))
         if self._chance.random() < 0.5:
             configs["flush_messages"] = "1"
         if "compacted" in self.features:

@@ -24,6 +24,7 @@ def steady():
 
 def test_a_first_share_fetch_that_does_not_wait_loads_its_partition(steady):
     steady.client.send(steady.member.fetch(max_wait_ms=0), 1)
+    steady.broker.settle()  # the first state of the partition is synced
     assert steady.broker.services.shares.service.loaded("g", (steady.topic_id, 0)).state is not None
     steady.produce()
     assert acquired(steady.client.ask(steady.member.fetch(max_wait_ms=0), 1)) == [(1, 1, 1)]

@@ -8,6 +8,7 @@ import pytest
 
 from barnabas.protocol import messages as m
 from barnabas.server.unchecked_transactions import FILE_NAME
+from harness.broker import NO_SYNC
 from tests.power_loss.machine import ROOT, SimulatedBroker, simulated_parts
 from tests.support.storage_setup import batch
 from tests.unit.server.simulated_node import SimulatedNode
@@ -18,7 +19,8 @@ STATE_LOG = f"{ROOT}/__transaction_state-0/00000000000000000000.log"
 
 class TransactionNode(SimulatedNode):
     def __init__(self) -> None:
-        super().__init__({"transaction.state.log.num.partitions": "1"})
+        # Only a broker that does not sync can lose the state of a transaction.
+        super().__init__(NO_SYNC | {"transaction.state.log.num.partitions": "1"})
 
     def hang_a_transaction(self) -> None:
         """Kill the broker, leaving a transaction's records in a log and nothing in `__transaction_state`."""
