@@ -10,6 +10,7 @@ from itertools import product
 import pytest
 
 from barnabas.protocol import messages as m
+from harness.broker import NO_SYNC
 from harness.certificates import Certificates
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.namespaces import Namespaces
@@ -53,7 +54,8 @@ def wait_for_the_fast_path(cluster):
 
 
 def settings(directory, brokers):
-    return DURABLE | (tiered_storage(directory) if brokers == OURS else {})
+    """The fault `power_loss` removes committed records that are not synced, so it needs some."""
+    return DURABLE | (NO_SYNC | tiered_storage(directory) if brokers == OURS else {})
 
 
 @pytest.mark.parametrize(

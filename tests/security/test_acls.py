@@ -91,7 +91,8 @@ def test_a_waiting_join_gets_no_group_data_after_its_permission_is_revoked(tmp_p
         request.rebalance_timeout_ms = 100_000
         request.protocols = [m.JoinGroupRequestJoinGroupRequestProtocol(name="p", metadata=b"")]
         bob.send(request, 3)
-        wait_until(secured.in_flight, "the waiting join")
+        describe = m.DescribeGroupsRequest(groups=["g"])
+        wait_until(lambda: secured.admin.ask(describe, 0).groups[0].members, "the waiting join")
         add_acls(secured.admin, "bob deny read group g")
         secured.skip(200_000)
         response = bob.receive()
