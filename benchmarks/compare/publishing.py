@@ -94,12 +94,15 @@ def publish_tables(results: Results, root: Path) -> None:
     note = wrap(f"{OTHER_RUN}. {'. '.join(facts)}" + ("" if about["Other CPU use"].endswith("*") else "."))
     introduction, *found = re.split(r"\n\n(?=## )", published.read_text())
     sections = {text.partition("\n")[0].removeprefix("## "): text for text in found}
-    workloads = WORKLOADS | PROGRAMS
-    for name, workload in workloads.items():
+    titles, following = list(sections), "Setup"
+    for name, workload in reversed((WORKLOADS | PROGRAMS).items()):
         if text := section(results, name):
+            if workload.title not in sections:
+                titles.insert(titles.index(following), workload.title)
             sections[workload.title] = page(f"{text}\n\n{note}")
-    titles = dict.fromkeys([*(workload.title for workload in workloads.values()), *sections])
-    published.write_text("\n\n".join([introduction, *(sections[one] for one in titles if one in sections)]))
+        if workload.title in sections:
+            following = workload.title
+    published.write_text("\n\n".join([introduction, *(sections[title] for title in titles)]))
 
 
 def carried_sections(results: Results, published: str) -> dict[str, str]:
