@@ -147,6 +147,6 @@ class _File:
 
 
 def _has_content(disk: Disk, path: str, content: bytes) -> bool:
-    with suppress(OSError), closing(disk.open_readonly(path)) as file:
+    with suppress(FileNotFoundError), closing(disk.open_readonly(path)) as file:
         return file.read_at(0, len(content) + 1) == content
     return False
