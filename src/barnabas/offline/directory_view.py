@@ -19,6 +19,7 @@ from barnabas.base.entropy import Entropy
 from barnabas.base.timeline import Timeline
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.config.settings import Settings
+from barnabas.config.syncing import NEVER
 from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.node_records import election_records
 from barnabas.fetch.reader import FetchReader
@@ -92,7 +93,8 @@ def view_partition(
     log_configs = LogConfigs(controller.broker_configs)
 
     def log_config(name: str) -> LogConfig:
-        return log_configs.of(image.config(ConfigResourceType.TOPIC, name))
+        # The broker that wrote the files may not have synced, so a torn end is always worth a warning.
+        return log_configs.of({**image.config(ConfigResourceType.TOPIC, name), "flush.messages": str(NEVER)})
 
     logs = LogManager(
         disk=overlay,
