@@ -216,7 +216,7 @@ def test_a_recreated_topic_with_a_lost_directory_stays_offline(data, tmp_path, e
         wire.delete_topic("orders")
         wire.make_topic("orders", 1, **{"flush.messages": "1"})
         wire.append("orders", build_batch([b"new"]))
-        wait_until(lambda: "orders 0 1\n" in points.read_text(), "the checkpoint")
+        wait_until(lambda: "orders 0 +0\n" in points.read_text(), "the checkpoint")
         left = copy_as_after_a_crash(data, tmp_path / "crashed") if ending == "crash" else data
     assert list(left.glob("orders-0.*-delete"))
     for path in left.glob(lost):

@@ -251,6 +251,6 @@ def sizes(broker):
     return [len(content) for name, content in sorted(broker.files().items()) if name.endswith(".log")]
 
 
-def surviving_a_failure(directory=None):
+def surviving_a_failure(directory=None, **options):
     """Return `running` with a separate metadata directory, which can record the log directory's failure."""
-    return running(directory, settings=[f"metadata.log.dir={directory or '/data'}-metadata"])
+    return running(directory, settings=[f"metadata.log.dir={directory or '/data'}-metadata"], **options)

@@ -139,7 +139,7 @@ def failing_allocations():
     """Fail each allocation in turn. A log is then offline, or its state and its file agree."""
     outcomes = set()
     for number in range(1000):
-        with surviving_a_failure() as broker:
+        with surviving_a_failure(no_sync=True) as broker:  # the extension then moves the high watermark too
             steady, grants = Steady(broker), broker.replicas.grants
             producer = {"producer_id": 1000, "producer_epoch": 0, "value": bytes(500)}
             steady.produce(base_sequence=0, **producer)

@@ -67,7 +67,7 @@ def test_topics_are_described_and_listed(tool: Tool, topic: str) -> None:
     head, *partitions = said.splitlines()
     assert re.match(
         rf"Topic: {topic}\tTopicId: \S{{22}}\tPartitionCount: \d\tReplicationFactor: 1\t"
-        "Configs: min.insync.replicas=1,retention.ms=60000000$",
+        "Configs: min.insync.replicas=1,retention.ms=60000000,flush.messages=1$",
         head,
     )
     assert partitions[0] == (

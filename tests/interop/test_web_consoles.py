@@ -25,19 +25,21 @@ ELSEWHERE = (
     "node.id",
 )
 """Configs whose values say where a broker runs."""
+OUR_DEFAULT = {"log.flush.interval.messages": "1"}
+"""Only Apache Kafka gets this setting, and must then describe it as Barnabas does by default."""
 
 
 @pytest.fixture(scope="module")
 def kafka_apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheKafka]:
     """An Apache Kafka for this module alone, so that it has no other topics."""
-    with running(tmp_path_factory.mktemp("consoles-kafka")) as broker:
+    with running(tmp_path_factory.mktemp("consoles-kafka"), overrides=OUR_DEFAULT) as broker:
         yield broker
 
 
 def static_configs(broker: ApacheKafka) -> dict[str, str]:
     """Apache Kafka's settings except its location, so that DescribeConfigs can be compared."""
     lines = [line.split("=", 1) for line in broker.properties_path.read_text().splitlines()]
-    elsewhere = (*ELSEWHERE, "process.roles", "controller.listener.names")
+    elsewhere = (*ELSEWHERE, *OUR_DEFAULT, "process.roles", "controller.listener.names")
     return {name: value for name, value in lines if name not in elsewhere}
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from copy import deepcopy
 
 from tests.scenarios.core_apis import cluster, produce, read
 from tests.scenarios.core_apis.differences import ALLOWED
@@ -30,7 +31,18 @@ def pairs(_name: str, theirs: Plain, ours: Plain) -> Iterator[Pair]:
     assert theirs.keys() == ours.keys(), STALE
     for request in theirs:
         api, _, scenario = request.partition(" ")
-        yield Pair(api, scenario, theirs[request], ours[request])
+        yield Pair(api, scenario, theirs[request], without_default_syncs(api, ours[request]))
+
+
+def without_default_syncs(api: str, response: Plain) -> Plain:
+    """Take the built-in `flush.messages=1` out of a CreateTopics response, which must then equal Kafka's."""
+    if api != "CreateTopics" or not isinstance(response, dict):
+        return response
+    response = deepcopy(response)
+    for config in (config for topic in response["topics"] for config in topic["configs"] or ()):
+        if (config["name"], config["value"], config["config_source"]) == ("flush.messages", "1", 4):
+            config |= {"value": str(2**63 - 1), "config_source": 5}
+    return response
 
 
 CORE_APIS = Suite(name="core_apis", scenarios=SITUATIONS, play=play, pairs=pairs, allowed=ALLOWED)

@@ -6,6 +6,7 @@ from functools import partial
 
 from barnabas.base.uuids import uuid_text
 from barnabas.protocol import messages as m
+from harness.broker import NO_SYNC
 from tests.oracle.compare import Allowed
 from tests.scenarios.share import delivery, groups
 from tests.scenarios.share.client import ScenarioClient
@@ -103,6 +104,7 @@ SHARE = Suite(
     concurrent=list(SCENARIOS),
     threads=12,
     kafka_overrides=OVERRIDES | {"group.share.assignor.offload.enable": "false"},
-    overrides=OVERRIDES,
+    # As on the recorded Kafka. One scenario's sync would delay another's first fetch, which does not wait.
+    overrides=OVERRIDES | NO_SYNC,
     prepare=prepare,
 )

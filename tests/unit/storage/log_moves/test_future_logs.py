@@ -465,7 +465,7 @@ def test_a_crash_at_any_step_leaves_one_log_with_all_records(keep_all: bool, slo
         log = machine.log(20)
         log.delete_records(2, 20)
         log.flush()
-        machine.manager.registry.checkpoints.write_all_now(log.directory, {KEY: 20})
+        machine.manager.registry.checkpoints.rewrite_now({KEY: 20})
         before = records(log)
         left = stop_at
 
@@ -504,7 +504,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         log = machine.log(20)
         log.delete_records(2, 20)
         log.flush()
-        machine.manager.registry.checkpoints.write_all_now(log.directory, {KEY: 20})
+        machine.manager.registry.checkpoints.rewrite_now({KEY: 20})
         before = records(log)
         left, broken = fail_at, None
 
