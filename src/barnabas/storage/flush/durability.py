@@ -144,6 +144,7 @@ class Durability:
                 if segment.base_offset >= end and segment.size and not self.is_cut_unsynced:
                     break
                 if segment.sealed and segment.is_removed():
+                    work.sealed.append(segment.base_offset)  # or it would hold the recovery point forever
                     continue  # the later segments must still be synced
                 work.add_file(segment.leased)
                 if segment.sealed:
