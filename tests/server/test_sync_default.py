@@ -144,15 +144,16 @@ def test_startup_reports_the_stored_value_and_the_topics_that_differ(tmp_path, c
 
 
 @pytest.mark.parametrize("interval", ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"])
-def test_startup_warns_that_a_flush_interval_alone_does_not_stop_the_syncs(interval, tmp_path, caplog):
+def test_startup_says_that_a_flush_interval_alone_does_not_stop_the_syncs(interval, tmp_path, caplog):
+    caplog.set_level(logging.INFO)
     with ThreadedBroker(tmp_path, f"{interval}=1000", f"{KEY}=100") as running, Wire(running.port) as wire:
         wire.make_topic("timed", flush_ms="1000")
         wire.make_topic("both", flush_ms="1000", flush_messages="100")
-    assert [text for level, text in notices(caplog) if level == "WARNING"] == []
+    assert [text for _, text in notices(caplog) if "flush.ms" in text] == []
     ThreadedBroker(tmp_path, f"{interval}=1000").stop()
-    assert [text.partition(";")[0] for level, text in notices(caplog) if level == "WARNING"] == [
-        f"flush.ms is set for {scope}, but every record is still synced before it is acknowledged"
-        for scope in ("this broker", "the topic timed")
+    assert [(level, text.partition(";")[0]) for level, text in notices(caplog) if "flush.ms" in text] == [
+        (level, f"flush.ms is set for {scope}, but every record is still synced before it is acknowledged")
+        for level, scope in (("WARNING", "this broker"), ("INFO", "the topic timed"))
     ]
 
 
