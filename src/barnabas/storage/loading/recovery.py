@@ -553,6 +553,7 @@ class OpeningLog:
                 reason += ", although intact batches follow"
             elif self.evidence.is_unacknowledged(end) and not self._is_rebuilt and not self._lost_segments:
                 reason, level = f"an unfinished write left {reason}", logging.INFO
+                reason += "; if the last run synced before it acknowledged, no acknowledged record is lost"
             self._cut(last, verdict.last.valid_bytes, reason, level)
         if end < start:
             # As in Kafka, the checkpoint keeps deleted records deleted.
