@@ -44,6 +44,12 @@ def test_a_power_loss_that_lost_nothing_raises_no_alarm(seed: int) -> None:
     assert alarms_of(seed) == []
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("seed", [22, 53])
+def test_startup_checkpoints_no_recovery_point_past_an_unwritten_leader_epoch(seed: int) -> None:
+    assert alarms_of(seed) == []
+
+
 @pytest.mark.repeats(cases=10)
 @pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", seeds(25, 400, 2000))

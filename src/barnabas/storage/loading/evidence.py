@@ -65,6 +65,7 @@ class DirectoryEvidence(NamedTuple):
         return Evidence(
             clean=self.clean,
             scan_from=checkpoint_file.recovery_start(point or 0),
+            checkpointed=int(point or 0),
             known_end=None if point is None else int(point),
             log_start=self.log_starts.get(key, 0),
             high_watermark=self.high_watermarks.get(key, 0),

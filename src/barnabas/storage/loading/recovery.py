@@ -726,7 +726,9 @@ class OpeningLog:
             names_unsynced=unsynced,
             root_unsynced=unsynced,
         )
-        durability.checkpointed_point = max(durability.checkpointed_point, min(self.evidence.scan_from, end))
+        if not clean:  # the log's own note can raise the recovery point past leader epochs that no file has
+            checkpointed = max(self.evidence.scan_from, self.evidence.checkpointed)
+            durability.checkpointed_point = min(checkpointed, end)
         opened = Log(
             directory=self._directory,
             topic=self._topic,

@@ -20,6 +20,7 @@ class Evidence:
     Attributes:
         clean: it was shut down cleanly, so all of it was synced.
         scan_from: the recovery point. After a crash, derived files are rebuilt from there.
+        checkpointed: its recovery point in the directory's checkpoint.
         known_end: the offsets below it were synced; None if unknown.
         log_start: as checkpointed.
         noted_start: the log start offset in the last run's own note, which is synced before its checkpoint.
@@ -44,6 +45,7 @@ class Evidence:
 
     clean: bool = False
     scan_from: int = 0
+    checkpointed: int = 0
     known_end: int | None = None
     log_start: int = 0
     noted_start: int | None = None
