@@ -3,11 +3,14 @@
 import random
 import threading
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.storage.checkpoints import checkpoint_file
+from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.disk import OsDisk
 from harness.broker import BarnabasBroker
 from harness.waiting import wait_until
 from harness.wire import ClosedError, Wire
@@ -25,7 +28,9 @@ def fill(broker, wire, end):
     assert wire.produce_values("t", [b"old"] * (50 - end)) == 0
     (deleted,) = wire.ask(delete_records("t", 40), 1).topics
     assert deleted.partitions[0].low_watermark == 40
-    wait_until(lambda: all("\nt 0 50\n" in (broker.data_dir / one).read_text() for one in FILES), "offsets")
+    paths, key = [str(broker.data_dir / one) for one in FILES], TopicPartition("t", 0)
+    read = partial(checkpoint_file.read_offsets, OsDisk())
+    wait_until(lambda: all(read(path).get(key) == 50 for path in paths), "offsets")
 
 
 @pytest.mark.slow
