@@ -33,7 +33,7 @@ def test_p1_a_fast_append_is_neither_acknowledged_nor_visible_before_its_sync(ac
         client.send(steady.produce_request(acks), PRODUCE)
         run_only_the_loop(broker)
         assert broker.paths("Produce")[""] == served + 1
-        assert client.responses == ([] if acks else ["no response"])
+        assert client.responses == []
         assert (steady.partition.log.log_end_offset, steady.partition.high_watermark) == (3, 2)
         broker.settle()
         assert len(client.responses) == 1
@@ -95,6 +95,21 @@ def response_after(event, acks, version):
         event(broker, steady.partition)
         broker.settle()
         return steady.client.responses[-1]
+
+
+def acks_0_after_a_failed_sync():
+    with surviving_a_failure() as broker:
+        steady = synced_topic(broker)
+        steady.client.send(steady.produce_request(0), PRODUCE)
+        run_only_the_loop(broker)
+        fail_the_sync(broker, steady.partition)
+        broker.settle()
+        return steady.client.is_open
+
+
+def test_p1_a_failed_sync_closes_the_connection_with_acks_0_on_both_paths():
+    assert acks_0_after_a_failed_sync() is False
+    assert without_extension(acks_0_after_a_failed_sync).result() is False
 
 
 @pytest.mark.quick(cases=3)

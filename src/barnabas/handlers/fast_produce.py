@@ -211,7 +211,12 @@ def _respond_when_durable(context: RequestContext, appended: Appended) -> None:
                 if result.base_offset < 0:  # so are the append time and the log start offset
                     failure += b"\xff" * (24 if context.api_version >= _FIRST_WITH_LOG_START else 16)
                 encoded = encoded[:at] + failure + encoded[at + len(failure) :]
-        context.respond_parts((encoded,))
+        if appended.acks:
+            context.respond_parts((encoded,))
+        elif outcome.has_error:
+            context.hang_up("produce with acks=0 failed: its records were not synced")
+        else:
+            context.respond_nothing()
 
     context.services.replicas.appends.respond_when_durable(
         appended.acks, appended.timeout_ms, waiting, results, respond, context.connection

@@ -202,7 +202,7 @@ static void put_result(Produce *p, int64_t index, PyObject *grant, const Batch *
     PyObject *partition = SLOT(grant, partition);
     if (!partition) return;
     put_int(&p->out, 4, index);
-    if ((p->acks == -1 && !IS_TRUE(grant, is_only_replica)) || (p->acks && IS_TRUE(grant, syncs))) {
+    if ((p->acks == -1 && !IS_TRUE(grant, is_only_replica)) || IS_TRUE(grant, syncs)) {
         long long required_offset = batch->base_offset + batch->count;
         append_new(SLOT(p->appended, waiting), Py_BuildValue("nOL", p->out.size, partition, required_offset));
     }

@@ -1,8 +1,9 @@
 """Appends each partition's batch to its log, and responds when `acks` is satisfied (P1).
 
-A response first waits for a sync, if `flush.messages` requires one. That wait also applies to acks=1 and has
-no deadline, because Apache Kafka syncs inside the append. With acks=all it then waits up to `timeout_ms` for
-the ISR. The waits are separate so that a slow disk does not use up the time meant for replication.
+A response first waits for a sync, if `flush.messages` requires one. That wait has no deadline, and applies
+to every `acks`, because Apache Kafka syncs inside the append: a connection's next Fetch sees what it has sent
+with acks=0. With acks=all it then waits up to `timeout_ms` for the ISR. The waits are separate so that a slow
+disk does not use up the time meant for replication.
 """
 
 import logging
@@ -204,7 +205,7 @@ class Appends:
         Only this and `is_committed` decide whether an append waits.
         """
         waiting, is_held = [], False
-        for entry in appended if acks else ():
+        for entry in appended:
             result, partition, required_offset = entry
             held = partition.log.durability.held
             if held is not None and held.message_offset < required_offset:

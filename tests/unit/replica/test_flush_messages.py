@@ -63,10 +63,12 @@ def test_r6_acks_all_fails_if_a_leader_epoch_is_skipped_during_the_sync(
     assert code(outcomes) is error
 
 
-def test_p1_acks_0_completes_before_the_sync() -> None:
+def test_p1_acks_0_completes_when_its_records_are_visible() -> None:
     broker = FlushedBroker()
-    assert code(broker.append(acks=0)) is ErrorCode.NONE
+    outcomes = broker.append(acks=0)
+    assert outcomes == []
     assert broker.end_syncs() == 1
+    assert code(outcomes) is ErrorCode.NONE
     assert shown(broker) == BATCH_BYTES
 
 
