@@ -13,9 +13,12 @@ from harness.wire import Wire
 class ThreadedBroker:
     """Starts `Broker(**parts)` on a thread. `clean` is whether shutdown was clean; None while it runs."""
 
-    def __init__(self, log_dirs: Path | str, *overrides: str, **parts: Any) -> None:
+    def __init__(
+        self, log_dirs: Path | str, *overrides: str, is_temporary: bool = False, **parts: Any
+    ) -> None:
         defaults = [f"log.dirs={log_dirs}", "listeners=PLAINTEXT://127.0.0.1:0"]
-        self.broker = Broker(load_settings(overrides=[*defaults, *overrides]), **parts)
+        settings = load_settings(overrides=[*defaults, *overrides], is_temporary=is_temporary)
+        self.broker = Broker(settings, **parts)
         self.broker.start()
         self.port = self.broker.addresses[0].port
         self.clean: bool | None = None

@@ -21,15 +21,6 @@ def broker(tmp_path):
         yield broker
 
 
-def check_everything(broker):
-    """Let each kind of expiry run. Retention visits the newest topic last."""
-    name = f"full-{broker.clock.shift_ms}"
-    broker.create(name, retention_bytes="0")
-    broker.produce(name, b"v")
-    broker.advance(11 * MINUTE_MS)
-    wait_until(lambda: broker.start_offset(name) == 1, "retention by size")
-
-
 def kept(broker):
     producers = broker.broker.services.replicas.partitions.by_name["orders", 0].log.producers.producers
     return {
@@ -46,10 +37,10 @@ def test_a_forward_step_expires_nothing_until_it_has_lasted_an_hour(broker, capl
     for stepped_ms, checks in (YEAR_MS, 1), (0, 7), (YEAR_MS, 5):
         broker.clock.stepped_ms = stepped_ms
         for _ in range(checks):
-            check_everything(broker)
+            broker.check_everything()
             assert all(kept(broker).values()), kept(broker)
     for _ in range(2):
-        check_everything(broker)
+        broker.check_everything()
     wait_until(lambda: not any(kept(broker).values()), lambda: kept(broker))
     assert (caplog.text.count("stepped forward"), caplog.text.count("stepped back")) == (2, 1)
 
@@ -58,14 +49,14 @@ def test_a_lowered_retention_acts_at_once_on_both_sides_of_a_step(broker):
     broker.produce("orders", b"before")
     broker.clock.stepped_ms = YEAR_MS
     broker.produce("orders", b"after")
-    check_everything(broker)
+    broker.check_everything()
     assert broker.start_offset("orders") == 0
     lowered = m.IncrementalAlterConfigsRequestAlterableConfig(name="retention.ms", value="1000")
     resource = m.IncrementalAlterConfigsRequestAlterConfigsResource(
         resource_type=2, resource_name="orders", configs=[lowered]
     )
     broker.ask(m.IncrementalAlterConfigsRequest(resources=[resource]), 1)
-    check_everything(broker)
+    broker.check_everything()
     assert broker.start_offset("orders") == 2
 
 

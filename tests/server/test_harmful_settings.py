@@ -159,6 +159,26 @@ def test_a_stored_retention_of_zero_deletes_nothing(tmp_path, caplog):
     assert "ignoring the dynamic config log.retention.ms" in caplog.text
 
 
+@pytest.mark.quick(cases=2)
+@BOTH_SCOPES
+@pytest.mark.parametrize(
+    ("stored", "kept"),
+    [
+        ({"log.retention.ms": "365d"}, {"retention_ms": -1}),
+        ({"log.retention.bytes": "1GB"}, {"retention_bytes": -1}),
+        ({"log.cleanup.policy": "compacted"}, {"delete": False, "compact": False}),
+        ({"log.retention.ms": "5000", "log.segment.bytes": "1GB"}, {"retention_ms": 5000}),
+    ],
+)
+def test_a_malformed_stored_default_keeps_records(stored, kept, resource, tmp_path, caplog):
+    store(tmp_path, resource, stored)
+    with ThreadedBroker(tmp_path, "log.retention.bytes=100000") as broker, Wire(broker.port) as wire:
+        produce_and_fetch(wire, "topic")
+        (log,) = broker.broker._logs.registry.logs.values()
+        assert {name: getattr(log.config, name) for name in kept} == kept
+    assert ("keeping all records" in caplog.text) == (len(stored) == 1)
+
+
 @pytest.mark.parametrize(
     "stored", ["log.segment.bytes=100000", "num.partitions=3", "log.retention.ms=soon", "max.connections=-1"]
 )

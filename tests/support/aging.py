@@ -4,7 +4,7 @@ from barnabas.protocol import messages as m
 from barnabas.testing.injection import ShiftedClock
 from harness.batches import build_batch
 from harness.threaded_broker import ThreadedBroker
-from harness.waiting import poll
+from harness.waiting import poll, wait_until
 from harness.wire import Wire, fetch_request
 
 MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
@@ -19,13 +19,13 @@ class SettableClock(ShiftedClock):
 
 
 class AgingBroker(ThreadedBroker):
-    def __init__(self, log_dirs, *overrides, clock=None):
+    def __init__(self, log_dirs, *overrides, clock=None, is_temporary=False):
         self.clock = clock or SettableClock(0)
         few = [
             f"{name}.num.partitions=2"
             for name in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
         ]
-        super().__init__(log_dirs, *few, *overrides, clock=self.clock)
+        super().__init__(log_dirs, *few, *overrides, clock=self.clock, is_temporary=is_temporary)
 
     def advance(self, duration_ms, times=1):
         """Let time pass, and return when the timers that are due have fired."""
@@ -33,6 +33,14 @@ class AgingBroker(ThreadedBroker):
             self.clock.shift_ms += duration_ms
             for _ in range(2):
                 self.ask(m.ApiVersionsRequest(), 0)
+
+    def check_everything(self):
+        """Let each kind of expiry run. Retention visits the newest topic last."""
+        name = f"full-{self.clock.wall_ms()}"
+        self.create(name, retention_bytes="0")
+        self.produce(name, b"v")
+        self.advance(11 * MINUTE_MS)
+        wait_until(lambda: self.start_offset(name) == 1, "retention by size")
 
     def create(self, name, **configs):
         with Wire(self.port) as wire:
@@ -79,6 +87,22 @@ class AgingBroker(ThreadedBroker):
             "producer_epoch": response.producer_epoch,
             "base_sequence": 0,
         }
+
+    def add_to_transaction(self, transactional_id, topic, producer):
+        request = m.AddPartitionsToTxnRequest(
+            v3_and_below_transactional_id=transactional_id,
+            v3_and_below_producer_id=producer["producer_id"],
+            v3_and_below_producer_epoch=producer["producer_epoch"],
+            v3_and_below_topics=[
+                m.AddPartitionsToTxnRequestAddPartitionsToTxnTopic(name=topic, partitions=[0])
+            ],
+        )
+        (result,) = self.ask(request, 3).results_by_topic_v3_and_below
+        assert not result.results_by_partition[0].partition_error_code
+
+    def transaction_state(self, transactional_id):
+        states = self.until_served(m.ListTransactionsRequest(), 0).transaction_states
+        return next(one.transaction_state for one in states if one.transactional_id == transactional_id)
 
     def transactional_ids(self):
         response = self.until_served(m.ListTransactionsRequest(), 0)

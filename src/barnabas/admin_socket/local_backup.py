@@ -14,6 +14,7 @@ from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT, META_PROPERTIES
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.storage.backup_links import HeldLog, Links, spare_bytes
+from barnabas.storage.broker_files import PROTECTIONS_FILE
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
 from barnabas.tiered import topics as tiered_topics
@@ -29,6 +30,7 @@ CLUSTER_PROCEDURE: Final = (
 _ROOT_FILES: Final = (
     META_PROPERTIES,
     BOOTSTRAP_CHECKPOINT,
+    PROTECTIONS_FILE,
     tiered_topics.FILE_NAME,
     tiered_topics.DELETIONS_FILE_NAME,
 )

@@ -15,6 +15,7 @@ from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
 from barnabas.offline.doctor.findings import Severity
 from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark, is_listable, read_mark
+from barnabas.storage.broker_files import PROTECTIONS_FILE
 from barnabas.storage.expiry_hold_file import HOLD_ALL, HOLD_FILE
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.partition_directory import parse_name
@@ -72,7 +73,7 @@ def list_files(disk: Disk, copy: Copy) -> None:
     files = {
         name: one
         for name, one in written.items()
-        if is_listable(name) and name not in (HOLD_FILE, *MARK_FILES)
+        if is_listable(name) and name not in (HOLD_FILE, PROTECTIONS_FILE, *MARK_FILES)
     }
     for name in MARK_FILES:
         with closing(disk.open(prefix + name)) as file:

@@ -17,6 +17,7 @@ from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import OFFSET_FILES
 from barnabas.offline.doctor.findings import Severity
 from barnabas.storage.backup_marks import LAST_BACKUP_FILE, MARK_FILE
+from barnabas.storage.broker_files import CLOCK_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
 from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.log_directory import LogDirectory
@@ -28,7 +29,9 @@ from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.file_calls import create_for_directory_owner, literal
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
-_NOT_COPIED: Final = frozenset((SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, HOLD_FILE, *OFFSET_FILES))
+_NOT_COPIED: Final = frozenset(
+    (SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, HOLD_FILE, CLOCK_FILE, *OFFSET_FILES)
+)
 
 
 @contextmanager

@@ -8,7 +8,7 @@ slept. (On Windows both clocks count a sleep.) There are two rules.
 - Whatever expires by age ignores a forward step until it has lasted for an hour: see `Timeline.expiry_ms`.
 
 A clock that is ahead at startup shows no step. In a cluster, its lead over the controller's clock counts as
-one: see `Timeline.note_lead`.
+one: see `Timeline.note_lead`. A single broker cannot tell it from a downtime, so a long downtime counts too.
 
 After a restore, the right clock can be a surprise too. `Timeline.hold` then suspends the expiry of records
 and committed offsets. It does not change `expiry_ms`, because transactions and tokens must still time out.
@@ -95,11 +95,13 @@ class _Period:
     Attributes:
         began_ms, ended_ms: steady times.
         stepped_ms: wall time minus steady time.
+        ends_in_downtime: the step after it is the time during which the broker did not run.
     """
 
     began_ms: int
     ended_ms: float = math.inf
     stepped_ms: int
+    ends_in_downtime: bool = False
 
     def showed(self, timestamp_ms: int, until_ms: float) -> bool:
         return self.began_ms <= timestamp_ms - self.stepped_ms <= min(self.ended_ms, until_ms)
@@ -158,19 +160,24 @@ class Timeline:
             if now_ms - oldest.ended_ms < HOLD_MS:  # it still holds expiry back
                 periods[0].stepped_ms = min(periods[0].stepped_ms, oldest.stepped_ms)
 
-    def note_lead(self, lead_ms: int, since_ms: int) -> None:
+    def note_lead(self, lead_ms: int, since_ms: int, *, is_downtime: bool = False) -> None:
         """Treat a lead over another clock as a forward step, and log it.
 
         Args:
             since_ms: the wall time at which the lead was first seen, which may be in an earlier run.
+            is_downtime: the other clock is this one, when the broker last ran.
         """
         stepped_ms, wall_ms = self.stepped_ms(), self.wall_ms()
         ended_ms = since_ms - stepped_ms
         # The period is empty, because this run dated nothing by the other clock.
         before = _Period(began_ms=ended_ms + 1, ended_ms=ended_ms, stepped_ms=stepped_ms - lead_ms)
+        before.ends_in_downtime = is_downtime
         with self._checking:
             self._periods = [before, *self._periods]
-        _log_lead(wall_ms, lead_ms, since_ms + HOLD_MS)
+        if is_downtime:
+            _log_downtime(wall_ms, since_ms - lead_ms, since_ms + HOLD_MS)
+        else:
+            _log_lead(wall_ms, lead_ms, since_ms + HOLD_MS)
 
     def steady_ms(self) -> int:
         """Return the present as a steady time."""
@@ -200,15 +207,18 @@ class Timeline:
         """Return the monotonic time that has passed since a wall time."""
         return self.steady_ms() - self.steady_of(timestamp_ms)
 
-    def expiry_ms(self, timestamp_ms: int | None = None) -> int:
+    def expiry_ms(self, timestamp_ms: int | None = None, *, counts_downtime: bool = False) -> int:
         """Return the wall time without the forward steps of the last hour, to decide what has expired.
 
         Args:
             timestamp_ms: if only a faster clock has shown it, it ages by that one, so that a lowered
                 retention also applies to what was written since a step.
+            counts_downtime: include the time during which the broker did not run, however recently.
         """
         now_ms = self.steady_ms()
         recent = [period for period in self._periods if now_ms - period.ended_ms < HOLD_MS]
+        if counts_downtime:
+            recent = [period for period in recent if not period.ends_in_downtime]
         lowest_ms = min(period.stepped_ms for period in recent)
         if timestamp_ms is not None and timestamp_ms > now_ms + lowest_ms:
             for period in reversed(recent):
@@ -241,12 +251,20 @@ def _log_lead(wall_ms: int, lead_ms: int, held_until_ms: int) -> None:
     )  # fmt: skip
 
 
+def _log_downtime(wall_ms: int, last_run_ms: int, held_until_ms: int) -> None:
+    _log.warning(
+        "the wall clock shows %s, and this broker last ran at about %s. Retention and expiration ignore the "
+        "time in between until %s, except on a full disk. If the clock is wrong, correct it before then",
+        utc_text(wall_ms), utc_text(last_run_ms), utc_text(held_until_ms),
+    )  # fmt: skip
+
+
 def _log_step(wall_ms: int, step_ms: int) -> None:
     times = utc_text(wall_ms - step_ms), utc_text(wall_ms)
     if step_ms > 0:
         _log.warning(
             "the wall clock stepped forward from %s to %s, or the machine slept. Retention and expiration "
-            "ignore the step for an hour. If the clock is wrong, correct it in that hour, before any restart",
+            "ignore the step for an hour. If the clock is wrong, correct it in that hour",
             *times,
         )
     else:

@@ -130,6 +130,8 @@ class BrokerConfigs:
                 if synonym in values:
                     with suppress(ConfigError):  # `Settings.with_dynamic` warns of it
                         return _scaled(BROKER.definition(synonym).nearest(values[synonym]), factor), source
+                    if name in KEEPS_RECORDS:
+                        return KEEPS_RECORDS[name], source
         for synonym, factor in BROKER_SYNONYMS.get(name, ()):
             default = BROKER.definition(synonym).default
             if default is not None:
@@ -188,11 +190,12 @@ def _scaled(value: ConfigValue, factor: int) -> ConfigValue:
     return value if value < 0 else value * factor
 
 
-_KEEPS_RECORDS: Final[Mapping[str, ConfigValue]] = {
-    "cleanup.policy": (),
-    "retention.bytes": -1,
-    "retention.ms": -1,
+KEEPS_RECORDS: Final[Mapping[str, ConfigValue]] = {
+    "log.cleanup.policy": (),
+    "log.retention.bytes": -1,
+    "log.retention.ms": -1,
 }
+"""What a malformed stored value of these configs, or of their topic configs, counts as."""
 
 
 def topic_value(
@@ -210,8 +213,8 @@ def topic_value(
     if name in overrides:
         with suppress(ConfigError):
             return definition.nearest(overrides[name]), ConfigSource.TOPIC_CONFIG
-        if name in _KEEPS_RECORDS:
-            return _KEEPS_RECORDS[name], ConfigSource.TOPIC_CONFIG
+        if f"log.{name}" in KEEPS_RECORDS:
+            return KEEPS_RECORDS[f"log.{name}"], ConfigSource.TOPIC_CONFIG
     synonyms = TOPIC_SYNONYMS.get(name)
     if synonyms is None:
         return definition.default, ConfigSource.DEFAULT_CONFIG

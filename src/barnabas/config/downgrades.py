@@ -47,6 +47,11 @@ def downgrade_warnings(sources: Iterable[Values], effective: Values) -> list[str
     return list(warnings.values())
 
 
+def secured_listener_count(values: Values) -> int:
+    """Return how many client listeners ask for credentials."""
+    return sum(not listener.is_open for listener in _listeners(values))
+
+
 def _without_later_sources(given: Values, effective: Values) -> Values:
     """Undo what later sources changed in `given`, and keep what they only completed."""
     before = effective | {

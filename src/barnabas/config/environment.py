@@ -1,6 +1,7 @@
 """Environment variables, read as the apache/kafka, Confluent and Bitnami container images read them.
 
-Applications use the KAFKA_ prefix too, so a variable that names no key is only ever a warning.
+Applications use the KAFKA_ prefix too, so a variable that names no key is only a warning, unless it was meant
+as a setting that protects data (`protections.py`).
 """
 
 import logging
@@ -9,7 +10,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from barnabas.config.definitions import BROKER, LISTENER_PREFIX
+from barnabas.config.definitions import BROKER, LISTENER_PREFIX, TOPIC
 from barnabas.config.java_options import system_properties
 from barnabas.config.policy import unknown_reason
 from barnabas.config.sources import ReadText, SettingsError, SettingSource, Values, read_file
@@ -74,6 +75,10 @@ def variable_to_key(variable: str) -> str:
     if variable.startswith(_BITNAMI_PREFIX):
         rest = re.sub("sasl_(?=ssl|plaintext)", "sasl__", rest.removeprefix("cfg_"))
     return re.sub("_{1,3}", lambda run: "._-"[len(run[0]) - 1], rest)
+
+
+def key_to_variable(key: str) -> str:
+    return _PREFIX + key.upper().replace("_", "__").replace("-", "___").replace(".", "_")
 
 
 def sasl_defaults(passwords: Mapping[str, str], listeners: Collection[str], given: Collection[str]) -> Values:
@@ -223,6 +228,18 @@ class Environment:
         if not all(text.isprintable() for text in (*users, *passwords)):
             raise SettingsError(f"{_USERS} and {_PASSWORDS} must be printable text in UTF-8")
         return dict(zip(users, passwords, strict=True))
+
+    def unknown_values(self) -> Values:
+        """Return what the unused variables would set.
+
+        Outside the image, a variable that names a topic config belongs to an application.
+        """
+        found = {
+            variable_to_key(variable): (self._environ[variable], SettingSource(variable))
+            for variable in sorted(self._unused)
+            if not re.fullmatch(_LAUNCHER, variable)
+        }
+        return {name: given for name, given in found.items() if self.is_image or name not in TOPIC}
 
     def warn_unused(self) -> None:
         """Log the name, never the value, of each unused KAFKA_* variable and Java security option."""

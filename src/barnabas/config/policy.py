@@ -70,6 +70,11 @@ def nearest_key(name: str) -> str | None:
     return next(iter(get_close_matches(spelled, BROKER.names(), n=1, cutoff=0.85)), None)
 
 
+def intended_key(name: str) -> str | None:
+    """Return the broker key that an unknown name stands for: it is misspelled, or is a topic config."""
+    return _REPLACED[name] if name in TOPIC_SYNONYMS else nearest_key(name)
+
+
 def is_meant_as_key(name: str) -> bool:
     """Whether a name is or resembles a broker key. Only then is it safe to print: others may be secrets."""
     return bool(

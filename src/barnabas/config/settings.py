@@ -18,6 +18,7 @@ from barnabas.config.cluster import check_cluster
 from barnabas.config.definitions import (
     BROKER,
     GROUP,
+    KEEPS_RECORDS,
     LISTENER_PREFIX,
     TOPIC,
     BrokerConfigs,
@@ -36,7 +37,8 @@ from barnabas.config.listeners import (
     parse_listeners,
     protocol_map,
 )
-from barnabas.config.policy import BrokerPolicy, describe_ignored, is_meant_as_key, nearest_key
+from barnabas.config.policy import BrokerPolicy, describe_ignored, intended_key, is_meant_as_key, nearest_key
+from barnabas.config.protections import loss_without
 from barnabas.config.sources import (
     BUILT_IN,
     OVERRIDE,
@@ -100,6 +102,7 @@ class Settings:
 
     __slots__ = (
         "_data_dir",
+        "_names_listeners",
         "_parsed",
         "_provided",
         "_set",
@@ -107,6 +110,7 @@ class Settings:
         "client_passwords",
         "cluster_id",
         "is_image",
+        "is_temporary",
         "system_properties",
     )
 
@@ -120,6 +124,8 @@ class Settings:
         system_properties: Mapping[str, str] | None = None,
         client_passwords: Mapping[str, str] | None = None,
         is_image: bool = False,
+        is_temporary: bool = False,
+        names_listeners: bool = True,
     ) -> None:
         """Store settings, which are parsed on first use.
 
@@ -131,8 +137,12 @@ class Settings:
             system_properties: Java's `-D` options, which may hold secrets.
             client_passwords: user -> password, from KAFKA_CLIENT_USERS.
             is_image: whether the broker runs in the container image.
+            is_temporary: whether the data is discarded at the end.
+            names_listeners: False if `listeners` is a default, which options may have moved.
         """
         self.is_image = is_image
+        self.is_temporary = is_temporary
+        self._names_listeners = names_listeners
         self.accepts_unsigned_tokens = False
         """Set only by a test broker. No config key sets it, because such a token proves nothing."""
         self.client_passwords = client_passwords or {}
@@ -190,6 +200,16 @@ class Settings:
         return self._set[name][1] if name in self._set else DEFAULT
 
     @property
+    def values(self) -> Values:
+        return dict(self._set)
+
+    @property
+    def named_keys(self) -> set[str]:
+        """The keys for which the user has chosen a value."""
+        named = {name for name, (_, source) in self._set.items() if source != BUILT_IN}
+        return named if self._names_listeners else named - {"listeners"}
+
+    @property
     def static_values(self) -> dict[str, str]:
         """The raw static values, which DescribeConfigs reports as STATIC_BROKER_CONFIG."""
         values = texts_of(self._set)
@@ -212,7 +232,10 @@ class Settings:
                 try:
                     definition.parse(text)
                 except ConfigError as error:
-                    _log.warning("ignoring a dynamic config: %s", error)
+                    if name in KEEPS_RECORDS:
+                        _log.warning("keeping all records, because a dynamic config is malformed: %s", error)
+                    else:
+                        _log.warning("ignoring a dynamic config: %s", error)
                     continue
                 values[name] = (text, source)
         return Settings(
@@ -223,6 +246,8 @@ class Settings:
             system_properties=self.system_properties,
             client_passwords=self.client_passwords,
             is_image=self.is_image,
+            is_temporary=self.is_temporary,
+            names_listeners=self._names_listeners,
         )
 
     def for_listener(self, listener: str, name: str) -> ConfigValue:
@@ -346,7 +371,8 @@ def load_settings(
         listen: HOST:PORT to move the client listener to.
         container: the advertised host and the port of an additional listener on all interfaces.
         data_dir: a literal path and its source. It wins over all but overrides; if BUILT_IN, over nothing.
-        is_temporary: the data is discarded at the end, so it is not synced, and a harmful value only warns.
+        is_temporary: the data is discarded at the end. It is not synced, it expires as in Apache Kafka, and a
+            harmful value only warns.
         no_sync: Kafka's default for `log.flush.interval.messages`, whatever files and variables set.
 
     Raises:
@@ -370,6 +396,7 @@ def load_settings(
         values.pop("log.dirs", None)
     provided = derived.resolve_values(values, environ, read_text)
     directory = None if data_dir is None else derived.set_data_dir(values, *data_dir)
+    names_listeners = values["listeners"][1] != BUILT_IN or "advertised.listeners" in values
     try:
         _set_listeners(values, listen, container, environment)
         passwords = _set_security(values, environment, {name for source in stronger for name in source})
@@ -392,6 +419,8 @@ def load_settings(
         system_properties=texts_of(environment.system_properties),
         client_passwords=passwords,
         is_image=environment.is_image,
+        is_temporary=is_temporary,
+        names_listeners=names_listeners,
     )
     if environment.is_image:
         image.warn_unused_mounts([*settings.log_dirs, settings.text("metadata.log.dir") or ""], read_text)
@@ -399,12 +428,17 @@ def load_settings(
     _check_listeners(settings, provided)
     for warning in downgrade_warnings([*from_files, *stronger], values):
         _log.warning("%s", warning)
+    _check_settings(settings, environment)
+    return settings
+
+
+def _check_settings(settings: Settings, environment: Environment) -> None:
     _check_supported(settings)
     _check_groups(settings)
     _check_release(settings)
-    _check_statuses(settings.statuses(), values)
-    _check_problems(settings, is_temporary=is_temporary)
-    return settings
+    _check_statuses(settings.statuses(), settings.values)
+    _check_mistaken_names(environment.unknown_values() | settings.values, settings)
+    _check_problems(settings)
 
 
 def _default_data_dir(
@@ -415,8 +449,19 @@ def _default_data_dir(
     return image.data_dir(path, read_text) if environment.is_image else path, BUILT_IN
 
 
-def _check_problems(settings: Settings, *, is_temporary: bool) -> None:
-    if not is_temporary and (harmful := list(static_problems(settings.static_values, only_harmful=True))):
+def _check_mistaken_names(given: Values, settings: Settings) -> None:
+    """Raise SettingsError if an unknown name was meant as a setting that would protect more."""
+    for name, (text, source) in given.items():
+        key = None if broker_definition(name) else intended_key(name)
+        if key and (loss := loss_without(key, text, settings.values, is_temporary=settings.is_temporary)):
+            raise SettingsError(
+                f"{source.text}: {name!r} is not a broker config, so {loss}; set {key} instead, or remove it"
+            )
+
+
+def _check_problems(settings: Settings) -> None:
+    harmful = list(static_problems(settings.static_values, only_harmful=True))
+    if harmful and not settings.is_temporary:
         raise SettingsError("; ".join(harmful))
     for problem in dict.fromkeys(static_problems(settings.static_values)):
         _log.warning("check the configuration: %s", problem)

@@ -23,7 +23,7 @@ WITHOUT_EFFECT: Final = frozenset((
     "compression_gzip_level", "compression_lz4_level", "compression_zstd_level",
     # Background work uses these, and revokes the grant if it changes the log.
     "delete_retention_ms", "file_delete_delay_ms", "flush_ms", "min_cleanable_dirty_ratio",
-    "min_compaction_lag_ms", "retention_bytes", "retention_ms",
+    "min_compaction_lag_ms", "retention_bytes", "retention_counts_writes", "retention_ms",
     # Only Python creates segments and reads remote ones.
     "local_retention_bytes", "local_retention_ms", "preallocate", "remote_copy_lag_bytes",
     "remote_copy_lag_ms", "remote_log_copy_disable", "remote_log_delete_on_disable", "remote_storage_enable",

@@ -251,6 +251,13 @@ class HostedPartitions:
             return True
         return name in self._unopened or (partition is not None and partition.state is PartitionState.OFFLINE)
 
+    def may_have_records_from(self, topic: str, partition: int, offset: int) -> bool:
+        """Return whether this broker's replica has records at or after an offset, or cannot be read now."""
+        hosted = self.by_name.get((topic, partition))
+        if hosted is None:
+            return self._is_assigned(TopicPartition(topic, partition))
+        return max(offset, hosted.log.log_start_offset) < hosted.log.log_end_offset
+
     def missing_error(self, topic: str, partition: int) -> ErrorCode:
         """Return the error for a partition that is not in `by_name` (F10)."""
         if (topic, partition) in self._unopened:

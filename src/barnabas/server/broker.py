@@ -52,6 +52,7 @@ from barnabas.server import component_configs as configs
 from barnabas.server.coordinators import Coordinators
 from barnabas.server.directory_failures import DirectoryFailures
 from barnabas.server.disk_space import DiskSpace
+from barnabas.server.downtime import DowntimeWatch
 from barnabas.server.dynamic_configs import DynamicConfigs
 from barnabas.server.expiry_hold import ExpiryHoldWatch
 from barnabas.server.log_cleaning import LogCleaning
@@ -312,7 +313,7 @@ class Broker:
             raise
 
     def _start_parts(self, metadata_dir: str, progress: Callable[[RecoveryProgress], None] | None) -> None:
-        settings = self._settings
+        settings, is_durable = self._settings, not self._settings.is_temporary
         advertised = self._advertise()
         directories = StartDirectories(
             settings, disk=self._disk, clock=self._clock, entropy=self._entropy, logs=self._logs
@@ -326,10 +327,12 @@ class Broker:
             if not plan.is_new:
                 self._controller = controller = self._load_controller(controller, metadata_dir, node)
                 directories.check(plan, controller.image)
-                self._log_configs = LogConfigs(controller.broker_configs)
+                self._log_configs = LogConfigs(controller.broker_configs, is_durable=is_durable)
                 self._expiry_hold.check()
                 self._logs.free_full_directories()
             directories.prepare(plan)
+            if is_durable:
+                self._watch_downtime(metadata_dir, controller)
             deleted_topic_ids = self._start_controller(controller)
             new_history = self._begin_new_history(controller)
             self._every(METADATA_TICK_MS, controller.tick)
@@ -342,7 +345,7 @@ class Broker:
             self._cluster.use(self._logs.directories)
             deleted_topic_ids = self._cluster.controller.deleted_topic_ids
         formatted = plan.log_dirs
-        self._log_configs = LogConfigs(self._controller.broker_configs)
+        self._log_configs = LogConfigs(self._controller.broker_configs, is_durable=is_durable)
         image = self._controller.image
         log_syncing(settings, self._controller.broker_configs(), image)
         warn_of_invalid(image, image.configs, self._controller.broker_configs())
@@ -369,6 +372,13 @@ class Broker:
             controller = self._make_controller(metadata_dir, node)
             controller.load(bootstrap)
         return controller
+
+    def _watch_downtime(self, metadata_dir: str, controller: Controller) -> None:
+        downtime = DowntimeWatch(
+            metadata_dir, disk=self._disk, clock=self._clock, run_blocking=self._threads.run_housekeeping
+        )
+        downtime.begin(controller.log.last_timestamp)
+        self._every(CHECK_INTERVAL_MS, downtime.check)
 
     def _start_controller(self, controller: Controller) -> set[bytes]:
         """Start a standalone broker's controller; return the ids of topics that its log shows as deleted."""

@@ -28,6 +28,7 @@ from barnabas.metadata.snapshot_records import DIRECTORIES_SINCE
 from barnabas.metadata.takeover import check_not_tiered
 from barnabas.server import component_configs as configs
 from barnabas.server.directory_failures import refuse_missing_directory, usable_directories
+from barnabas.server.remembered_protections import RememberedProtections
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
 from barnabas.storage.loading import directory_check
 from barnabas.storage.log_manager import LogManager
@@ -40,7 +41,7 @@ _log = logging.getLogger(__name__)
 class StartDirectories:
     """Inspects, checks and prepares the log directories at startup. Those that fail go offline."""
 
-    __slots__ = ("_clock", "_disk", "_duplicates", "_entropy", "_logs", "_settings")
+    __slots__ = ("_clock", "_disk", "_duplicates", "_entropy", "_logs", "_protections", "_settings")
 
     def __init__(
         self, settings: Settings, *, disk: Disk, clock: Clock, entropy: Entropy, logs: LogManager
@@ -50,6 +51,7 @@ class StartDirectories:
         self._clock = clock
         self._entropy = entropy
         self._logs = logs
+        self._protections = None if settings.is_temporary else RememberedProtections(settings, disk)
         self._duplicates: list[tuple[str, TopicPartition]] = []
 
     def inspect(self, metadata_dir: str) -> LogDirsPlan:
@@ -83,6 +85,9 @@ class StartDirectories:
         Raises:
             MetadataError, LogManagerError, UnsupportedLogError: this broker cannot serve them.
         """
+        if self._protections is not None:
+            used = [root for root in self._online(plan) if root not in plan.log_dirs.formatted]
+            self._protections.check(used, image)
         if image.security.acls and not self._settings.text("authorizer.class.name"):
             _log.warning(
                 "the stored ACLs are not enforced, because authorizer.class.name is not set; "
@@ -165,3 +170,10 @@ class StartDirectories:
             now_ms=self._clock.wall_ms(),
         )
         directory_check.set_aside(self._disk, self._duplicates, self._entropy)
+        if self._protections is not None:
+            self._protections.store(self._online(plan))
+
+    def _online(self, plan: LogDirsPlan) -> list[str]:
+        offline = {directory.path for directory in self._logs.directories if not directory.online}
+        roots = dict.fromkeys([plan.log_dirs.metadata_dir, *plan.log_dirs.directory_ids])
+        return [root for root in roots if root and root not in offline]

@@ -30,6 +30,7 @@ class LogConfig:
             timestamp from the broker's clock (KIP-937).
         flush_messages: forces a flush after this many records; the default leaves it to the kernel.
         local_retention_ms, local_retention_bytes: for tiered topics; -2 uses retention_*.
+        retention_counts_writes: no Kafka config. A segment also stays for retention_ms after its last write.
     """
 
     cleanup_policy: frozenset[str] = frozenset({"delete"})
@@ -60,6 +61,7 @@ class LogConfig:
     remote_log_delete_on_disable: bool = False
     remote_storage_enable: bool = False
     retention_bytes: int = -1
+    retention_counts_writes: bool = False
     retention_ms: int = 604_800_000
     segment_bytes: int = 1_073_741_824
     segment_index_bytes: int = 10_485_760

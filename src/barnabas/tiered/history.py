@@ -78,7 +78,7 @@ class History:
         excess = self.size + uncopied_bytes - config.retention_bytes
         for segment in self.segments if config.delete else ():
             too_large = config.retention_bytes >= 0 and excess >= segment.size
-            if not (segment.end_offset <= start or too_large or is_old(segment, config.retention_ms, rules)):
+            if not (segment.end_offset <= start or too_large or is_expired(segment, config, rules)):
                 break
             excess -= segment.size
             start = max(start, segment.end_offset)
@@ -94,6 +94,11 @@ def joined_epochs(manifest: Manifest, epochs: Sequence[EpochEntry], log_end_offs
     for entry in (*older, *epochs):
         joined.assign(*entry)
     return joined
+
+
+def is_expired(segment: RemoteSegment, config: LogConfig, rules: RetentionRules) -> bool:
+    """Return whether a segment exceeds its topic's retention.ms."""
+    return is_old(segment, config.retention_ms, rules) and not rules.spares_write(config, segment.modified_ms)
 
 
 def is_old(segment: RemoteSegment, retention_ms: int, rules: RetentionRules) -> bool:

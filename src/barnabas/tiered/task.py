@@ -19,7 +19,7 @@ from barnabas.base.errors import ApiError
 from barnabas.storage.batch_reader import CorruptBatchError
 from barnabas.storage.retention import RetentionRules
 from barnabas.tiered.context import Replica, TieredContext
-from barnabas.tiered.history import History, is_old, joined_epochs
+from barnabas.tiered.history import History, is_expired, is_old, joined_epochs
 from barnabas.tiered.layout import SNAPSHOT_NAME, Manifest, RemoteSegment
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.store import CorruptObjectError, ObjectExistsError, StoreError
@@ -287,7 +287,7 @@ class PartitionTask:
         diverged = [
             s if s.leader_epoch < self.replica.leader_epoch else s.disowned()
             for s in history.diverged
-            if hold is not None or not (config.delete and is_old(s, config.retention_ms, rules))
+            if hold is not None or not (config.delete and is_expired(s, config, rules))
         ]
         kept = [
             s for s in (*history.segments, *diverged) if s.end_offset > start and config.remote_storage_enable
@@ -418,7 +418,9 @@ class PartitionTask:
         if not self._is_copying:
             return
         keep_ms, keep_bytes = self._local_retention()
-        rules = RetentionRules.at_present(self.context.clock, trusts_future=False)
+        rules = RetentionRules.at_present(
+            self.context.clock, trusts_future=False, needs_space=log.directory.is_full
+        )
         # A new follower replicates from the last snapshot on, so those offsets have to be local.
         restorable = last.end_offset if (last := history.last_with_snapshot()) else 0
         yield from self.context.write_epochs_of(log)

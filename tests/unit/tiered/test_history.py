@@ -34,6 +34,16 @@ def test_a_remote_segment_expires_if_the_rest_of_both_tiers_still_reaches_retent
     )
 
 
+@pytest.mark.parametrize(
+    ("is_default", "now_ms", "start"), [(True, 1100, 0), (True, 1101, 30), (False, 1100, 30), (True, 899, 30)]
+)
+def test_under_the_default_retention_a_remote_segment_stays_after_its_last_write(is_default, now_ms, start):
+    backfilled = tuple(segment._replace(max_timestamp=5, modified_ms=1000) for segment in SEGMENTS)
+    history = History(Manifest(segments=backfilled), [EpochEntry(0, 0)], 40)
+    config = LogConfig(retention_ms=100, retention_counts_writes=is_default)
+    assert history.retained_from(0, 0, config, RetentionRules(now_ms=now_ms)) == start
+
+
 def test_an_object_with_another_checksum_is_corrupt(tmp_path):
     objects = PartitionObjects(DirectoryStore(tmp_path), "p/")
     objects.put(SEGMENTS[0], "chunk", b"written")

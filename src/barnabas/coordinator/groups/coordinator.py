@@ -67,6 +67,7 @@ class GroupCoordinator:
         self._clock = clock
         self._entropy = entropy
         self._steps = replicas.steps
+        self._partitions = replicas.partitions
         self.runtime = CoordinatorRuntime(
             config=config,
             codec=GroupRecordCodec(),
@@ -104,11 +105,19 @@ class GroupCoordinator:
             partition=partition,
             admit_member=self._members.admit,
             state_refusal=self.runtime.state_limit.refusal,
+            is_worth_keeping=self._is_worth_keeping,
             assignor_runs=self._assignor_runs,
             streams_report_bytes=self._streams_report_bytes,
             metadata_offset=lambda: self._controller.metadata_offset,
         )
         return GroupShard(context, partition)
+
+    def _is_worth_keeping(self, topic: str, partition: int, offset: int) -> bool:
+        limit = self.runtime.state_limit
+        # Only up to half of the limit, so that abandoned groups never cause the refusal of a new one.
+        return limit.used_bytes < limit.bytes_max // 2 and self._partitions.may_have_records_from(
+            topic, partition, offset
+        )
 
     # Coordinator lookup
 

@@ -13,6 +13,9 @@ class GroupConfig:
     """One group's effective settings: the broker's, overridden by its own configs (resource type GROUP).
 
     Times are in milliseconds, except offsets_retention_minutes.
+
+    Attributes:
+        keeps_unread_offsets: no Kafka config. An offset does not expire while its log has records after it.
     """
 
     group_initial_rebalance_delay_ms: int = 3000
@@ -29,5 +32,6 @@ class GroupConfig:
     offset_metadata_max_bytes: int = 4096
     offsets_retention_minutes: int = 10080
     offsets_retention_check_interval_ms: int = 600000
+    keeps_unread_offsets: bool = False
     share: ShareGroupConfig = field(default_factory=ShareGroupConfig)
     streams: StreamsGroupConfig = field(default_factory=StreamsGroupConfig)

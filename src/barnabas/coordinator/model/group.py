@@ -76,6 +76,8 @@ class GroupContext:
         config_of: returns a group's effective settings (KIP-848).
         admit_member: `MemberMemory.admit`.
         state_refusal: `StateLimit.refusal`.
+        is_worth_keeping: takes a topic, a partition and a committed offset. Returns whether this broker has
+            records after that offset, and room for offsets that are past their retention.
         assignor_runs: the assignors running on worker threads and their results, for all shards.
         streams_report_bytes: each shard's part of `STREAMS_REPORTS_BYTES_MAX`.
         metadata_offset: of the last record in the image; stored with regex resolutions.
@@ -91,6 +93,7 @@ class GroupContext:
     steps: StepRunner = field(default_factory=StepRunner)
     admit_member: Callable[..., None] = lambda *_: None
     state_refusal: Callable[..., ApiError | None] = lambda **_: None
+    is_worth_keeping: Callable[[str, int, int], bool] = lambda *_: False
     assignor_runs: dict[str, Any] = field(default_factory=dict)
     streams_report_bytes: dict[object, int] = field(default_factory=dict)
     history: MemberHistory = field(default_factory=MemberHistory)

@@ -3,6 +3,7 @@
 Offsets of subscribed topics do not expire. Retention counts from the commit or, in a classic group whose
 members all left, from then (KIP-211). An empty group without offsets is deleted too, except a share group.
 A restore restarts the retention, because nobody could commit to the backup. Nothing expires during a hold.
+Under the default retention an offset stays while records follow it, or its group would later skip them.
 
 Each shard scans its groups every `offsets.retention.check.interval.ms`. The scans are staggered and write in
 small chunks, so that they do not stall a broker with many groups.
@@ -100,7 +101,8 @@ def _expired_tombstones(
     offsets: GroupOffsets, group_id: str, group: Group, now_ms: int
 ) -> tuple[list[CoordinatorRecord], int]:
     """Return the tombstones of a group's expired offsets, and its total number of committed offsets."""
-    retention_ms = offsets.context.config_of(group_id).offsets_retention_minutes * _MS_PER_MINUTE
+    config = offsets.context.config_of(group_id)
+    retention_ms = config.offsets_retention_minutes * _MS_PER_MINUTE
     pending = offsets.pending.partitions(group_id)
     restore_ms = restored_ms(offsets.context.image, offsets.context.clock)
     expired: list[CoordinatorRecord] = []
@@ -114,6 +116,11 @@ def _expired_tombstones(
             for partition, offset in partitions.items()
             if _is_expired(offset, group, now_ms, retention_ms, restore_ms)
             and (topic, partition) not in pending
+            and not (
+                config.keeps_unread_offsets
+                and offset.expire_timestamp_ms < 0
+                and offsets.context.is_worth_keeping(topic, partition, offset.committed_offset)
+            )
         ]
     return expired, total
 

@@ -1,0 +1,9 @@
+"""The names of the files in which a broker keeps facts about its last run. Apache Kafka ignores them."""
+
+from typing import Final
+
+PROTECTIONS_FILE: Final = "barnabas-protections"
+"""In each directory. See `config/protections.py`."""
+
+CLOCK_FILE: Final = "barnabas-clock"
+"""In a standalone broker's metadata directory. See `server/downtime.py`."""

@@ -1,0 +1,230 @@
+"""Nothing expires by accident: after a backfill, before a group has read it, or under a wrong clock."""
+
+import os
+
+import pytest
+
+from barnabas.server.downtime import ClockReading
+from barnabas.storage.broker_files import CLOCK_FILE
+from harness.waiting import wait_until
+from harness.wire import Wire
+from tests.support.aging import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, AgingBroker, SettableClock
+
+WEEK = "log.retention.hours=168"
+FOR_EVER = {"retention_ms": "-1"}
+
+
+def backfill(broker, topic, **configs):
+    broker.create(topic, **configs)
+    assert not broker.produce(topic, b"old", ahead_ms=-30 * DAY_MS).error_code
+
+
+def segment_of(directory, topic):
+    return directory / f"{topic}-0" / f"{0:020d}.log"
+
+
+# Old timestamps
+
+
+def test_a_backfill_stays_for_the_default_retention_after_its_write(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        backfill(broker, "copied")
+        backfill(broker, "chosen", retention_ms=str(7 * DAY_MS))
+        broker.check_everything()
+        assert (broker.start_offset("copied"), broker.start_offset("chosen")) == (0, 1)
+        broker.advance(6 * DAY_MS)
+        broker.check_everything()
+        assert broker.start_offset("copied") == 0
+        broker.advance(DAY_MS)
+        broker.check_everything()
+        assert broker.start_offset("copied") == 1
+
+
+@pytest.mark.parametrize(("overrides", "is_temporary"), [([WEEK], False), ([], True)])
+def test_a_backfill_expires_as_in_kafka_with_a_set_retention_or_on_a_temporary_broker(
+    tmp_path, overrides, is_temporary
+):
+    with AgingBroker(tmp_path, *overrides, is_temporary=is_temporary) as broker:
+        backfill(broker, "copied")
+        broker.check_everything()
+        assert broker.start_offset("copied") == 1
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_a_restart_is_no_write(tmp_path, is_clean):
+    with AgingBroker(tmp_path) as broker:
+        backfill(broker, "idle")
+        long_ago = broker.clock.wall_ms() / 1000 - 8 * 86_400
+        os.utime(segment_of(tmp_path, "idle"), (long_ago, long_ago))
+    if not is_clean:
+        (tmp_path / ".kafka_cleanshutdown").unlink()
+    with AgingBroker(tmp_path) as broker:
+        broker.check_everything()
+        assert broker.start_offset("idle") == 1
+
+
+def test_a_file_time_from_a_wrong_clock_does_not_block_retention(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        for topic, ahead_ms in ("skewed", HOUR_MS), ("wrong", YEAR_MS):
+            backfill(broker, topic)
+            os.utime(segment_of(tmp_path, topic), ((broker.clock.wall_ms() + ahead_ms) / 1000,) * 2)
+        broker.check_everything()
+        assert (broker.start_offset("skewed"), broker.start_offset("wrong")) == (0, 1)
+
+
+# Committed offsets
+
+
+def leave_for_eight_days(broker):
+    """Return the groups that still have their offset."""
+    broker.create("kept", **FOR_EVER)
+    broker.create("emptied")
+    for topic in ("kept", "emptied"):
+        broker.produce(topic, b"read", b"unread")
+    commits = {"behind": ("kept", 1), "at the end": ("kept", 2), "too late": ("emptied", 1)}
+    for group, (topic, offset) in commits.items():
+        broker.commit(group, topic, offset)
+    broker.advance(8 * DAY_MS)
+    broker.check_everything()
+    broker.advance(11 * MINUTE_MS)
+    wait_until(lambda: not broker.committed("at the end") and not broker.committed("too late"), "expiry")
+    broker.advance(11 * MINUTE_MS)  # every shard has been scanned
+    return [group for group in commits if broker.committed(group)]
+
+
+def test_an_offset_stays_while_its_log_has_records_after_it(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        assert leave_for_eight_days(broker) == ["behind"]
+        with Wire(broker.port) as wire:
+            assert b"unread" in bytes(wire.fetch("kept", broker.committed("behind")["kept"]).records)
+
+
+@pytest.mark.quick(cases=2)
+@pytest.mark.parametrize(
+    ("overrides", "is_temporary"), [(["offsets.retention.minutes=10080"], False), ([], True)]
+)
+def test_offsets_expire_as_in_kafka_with_a_set_retention_or_on_a_temporary_broker(
+    tmp_path, overrides, is_temporary
+):
+    with AgingBroker(tmp_path, *overrides, is_temporary=is_temporary) as broker:
+        assert leave_for_eight_days(broker) == []
+
+
+def test_abandoned_offsets_expire_before_they_fill_the_coordinator(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        assert leave_for_eight_days(broker) == ["behind"]
+        limit = broker.broker.services.groups.runtime.state_limit
+        limit.bytes_max = limit.used_bytes * 2
+        broker.advance(11 * MINUTE_MS)
+        wait_until(lambda: not broker.committed("behind"), "expiry")
+
+
+# A clock that is ahead at startup
+
+
+def booted(directory, ahead_ms, **options):
+    clock = SettableClock(0)
+    clock.stepped_ms = ahead_ms
+    return AgingBroker(directory, clock=clock, **options)
+
+
+@pytest.fixture
+def used(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        broker.create("orders")
+        broker.produce("orders", b"v")
+        broker.commit("billing", "orders", 1)
+    return tmp_path
+
+
+def has_everything(broker):
+    broker.check_everything()
+    return broker.start_offset("orders") == 0 and broker.committed("billing") == {"orders": 1}
+
+
+def test_a_long_downtime_holds_expiry_for_an_hour_that_restarts_neither_end_nor_extend(used, caplog):
+    for minutes in (0, 30):
+        with booted(used, YEAR_MS + minutes * MINUTE_MS) as broker:
+            assert has_everything(broker)
+    assert caplog.text.count("this broker last ran at about") == 2
+    with booted(used, YEAR_MS + 61 * MINUTE_MS) as broker:
+        broker.check_everything()
+        assert broker.start_offset("orders") == 1
+
+
+def test_the_hold_ends_in_a_broker_that_keeps_running(used):
+    with booted(used, YEAR_MS) as broker:
+        assert all(has_everything(broker) for _ in range(5))
+        broker.check_everything()
+        broker.check_everything()
+        assert broker.start_offset("orders") == 1
+
+
+def test_a_clock_that_is_corrected_and_wrong_again_at_the_next_boot_gets_another_hold(used):
+    with booted(used, YEAR_MS) as broker:
+        broker.clock.stepped_ms = 0
+        assert has_everything(broker)
+        wait_until(lambda: len(set((used / CLOCK_FILE).read_text().split())) == 1, "the corrected time")
+    with booted(used, YEAR_MS + 2 * HOUR_MS) as broker:
+        assert has_everything(broker)
+
+
+def test_a_restart_soon_after_a_step_keeps_the_hold(used):
+    with booted(used, 0) as broker:
+        broker.clock.stepped_ms = YEAR_MS
+        assert has_everything(broker)
+    with booted(used, YEAR_MS + 20 * MINUTE_MS) as broker:
+        assert has_everything(broker)
+
+
+@pytest.mark.parametrize("content", [b"", b"\0" * 28, b"12 x\n"])
+def test_without_a_readable_file_the_last_metadata_record_tells_the_downtime(used, content):
+    (used / CLOCK_FILE).write_bytes(content)
+    with booted(used, YEAR_MS) as broker:
+        assert has_everything(broker)
+
+
+def test_a_full_disk_is_freed_during_the_hold(used):
+    with booted(used, YEAR_MS) as broker:
+        assert has_everything(broker)
+        logs = broker.broker.services.logs
+        logs.directories[0].is_full = True
+        broker.broker._space._check = lambda _: None
+        broker.advance(6 * MINUTE_MS)
+        wait_until(lambda: broker.start_offset("orders") == 1, "retention")
+
+
+@pytest.mark.parametrize(("ahead_ms", "is_temporary"), [(20 * HOUR_MS, False), (YEAR_MS, True)])
+def test_a_night_or_a_temporary_broker_gets_no_hold(tmp_path, ahead_ms, is_temporary, caplog):
+    with AgingBroker(tmp_path) as broker:
+        broker.create("brief", retention_ms=str(HOUR_MS))
+        broker.produce("brief", b"v")
+    with booted(tmp_path, ahead_ms, is_temporary=is_temporary) as broker:
+        broker.check_everything()
+        assert broker.start_offset("brief") == 1
+    assert "last ran" not in caplog.text
+
+
+def test_a_transaction_times_out_during_the_hold(used):
+    with booted(used, YEAR_MS) as broker:
+        producer = broker.init_producer("open")
+        broker.add_to_transaction("open", "orders", producer)
+        broker.advance(2 * MINUTE_MS)
+        wait_until(lambda: broker.transaction_state("open") == "CompleteAbort", "the timeout")
+
+
+@pytest.mark.parametrize(
+    ("stored", "now_ms", "reading"),
+    [
+        ((0, 0), DAY_MS, (DAY_MS, DAY_MS)),
+        ((0, 0), DAY_MS + 1, (0, DAY_MS + 1)),
+        ((0, YEAR_MS), YEAR_MS + HOUR_MS - 1, (0, YEAR_MS)),
+        ((0, YEAR_MS), YEAR_MS + HOUR_MS, (YEAR_MS + HOUR_MS,) * 2),
+        ((0, YEAR_MS), 2 * YEAR_MS, (YEAR_MS, 2 * YEAR_MS)),
+        ((0, YEAR_MS), HOUR_MS, (HOUR_MS, HOUR_MS)),
+        ((0, YEAR_MS), YEAR_MS - HOUR_MS, (0, YEAR_MS - HOUR_MS)),
+        ((YEAR_MS, YEAR_MS), 0, (0, 0)),
+    ],
+)
+def test_the_reading_at_startup(stored, now_ms, reading):
+    assert ClockReading(*stored).at_startup(now_ms) == reading
