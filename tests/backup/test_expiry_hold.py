@@ -137,7 +137,8 @@ def test_a_hold_covers_only_the_partitions_that_it_names(world, name, expected):
     wait_while_stopped(world, 120_000)
     assert kept(world) == expected
     assert f"only for {name};" in str(world.services(1).timeline.hold)
-    wait_while_stopped(world, DAY_MS)
+    for _ in range(2):  # one downtime of over a day would be held back for an hour
+        wait_while_stopped(world, DAY_MS // 2)
     assert (kept(world), world.disks[1].exists(f"{ROOT}/{HOLD_FILE}")) == ([False] * 3, False)
 
 

@@ -40,6 +40,7 @@ SETTINGS = load_settings(
         "group.initial.rebalance.delay.ms=0",
         "log.cleaner.enable=false",
         "log.retention.ms=-1",
+        "offsets.retention.minutes=10080",
     ]
 )
 
@@ -296,6 +297,8 @@ def test_the_retention_of_offsets_counts_from_the_restore(node, requested_ms, da
     node.mark()
     restored_s = BACKUP_S + 8 * DAY_S
     assert committed_after_a_check(restored_s) == {T: 2}
+    # This startup follows a long downtime, so expiry is held back until the next one.
+    assert committed_after_a_check(restored_s + days * DAY_S - 700 - 3600) == {T: 2}
     assert committed_after_a_check(restored_s + days * DAY_S - 700) == {T: 2}
     assert committed_after_a_check(restored_s + days * DAY_S) == {}
 

@@ -104,12 +104,12 @@ def acks_0_after_a_failed_sync():
         run_only_the_loop(broker)
         fail_the_sync(broker, steady.partition)
         broker.settle()
-        return steady.client.is_open
+        return steady.client.responses[-1]
 
 
 def test_p1_a_failed_sync_closes_the_connection_with_acks_0_on_both_paths():
-    assert acks_0_after_a_failed_sync() is False
-    assert without_extension(acks_0_after_a_failed_sync).result() is False
+    assert acks_0_after_a_failed_sync().startswith("closed: ")
+    assert without_extension(acks_0_after_a_failed_sync).result().startswith("closed: ")
 
 
 @pytest.mark.quick(cases=3)

@@ -11,6 +11,8 @@ from tests.power_loss.machine import ROOT
 _ROOT_FILES = {
     ".barnabas-unchecked-transactions",
     ".lock",
+    "barnabas-clock",
+    "barnabas-protections",
     "meta.properties",
     "recovery-point-offset-checkpoint",
     "log-start-offset-checkpoint",

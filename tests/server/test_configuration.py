@@ -153,6 +153,7 @@ def test_topic_and_group_configs_are_marked_as_applied_exactly_if_the_source_rea
     )
     assert config.segment_bytes == 77
     fields = {name.replace("_", ".") for name in config.__dataclass_fields__ if name in used}
+    fields.remove("retention.counts.writes")  # it follows from where retention.ms is set
     by_name = {
         "internal.segment.bytes",
         "remote.log.delete.on.disable",
@@ -226,7 +227,7 @@ def test_stored_acls_without_an_authorizer_are_logged_as_not_enforced(caplog):
     settings = settings_of(data_dir="d")
     with started(settings) as (_, services):
         services.controller.commit([VersionedRecord(messages.AccessControlEntryRecord(id=bytes(range(16))))])
-    with started(settings):
+    with started(settings_of("authorizer.class.name=", data_dir="d")):
         assert "the stored ACLs are not enforced" in caplog.text
 
 
