@@ -21,6 +21,7 @@ from barnabas.client.address import address_text, parse_address, parse_container
 from barnabas.server.collector import tune_collector
 from barnabas.system.file_calls import remove_tree
 from barnabas.system.journal import PriorityFormatter, is_journal, log_to_stderr, with_priority
+from barnabas.system.modes import close_folder
 from barnabas.system.signals import HANG_UP, TERMINATION
 
 if TYPE_CHECKING:
@@ -40,6 +41,8 @@ _DATA_NAME = "barnabas"
 _PROGRESS_AFTER_S = 1.0
 _PROGRESS_INTERVAL_S = 5.0
 _PROGRESS_LIVE_S = 0.2
+
+_log = logging.getLogger(__name__)
 
 
 class StoppedError(Exception):
@@ -113,6 +116,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         _print_start_error(error, is_image=settings.is_image)
         return EXIT_OK if settings.is_clustered and is_stopping() else EXIT_FAILURE
     progress.finish()
+    _close_directories(settings)
     reuse_large_buffers()
     tune_collector()
     gc.enable()
@@ -131,12 +135,8 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         set_ready_marker(socket_path if os.path.exists(socket_path) else "")  # some volumes hold no sockets
     for address in broker.addresses:
         _print(f"listening on {address_text(address.host, address.port)}")
-    if metrics is not None and metrics.console:
-        _print(f"console on http://{address_text(*metrics.console)}/")
-    if metrics is not None and metrics.registry:
-        _print(f"schema registry on http://{address_text(*metrics.registry)}")
-    if metrics is not None and metrics.port:
-        _print(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
+    if metrics is not None:
+        _print_web_addresses(metrics)
     # The CPU time used before this module ran approximates the interpreter's own startup time.
     _print(f"ready in {(time.monotonic() - wall_s + cpu_before_s) * 1000:.0f} ms")
     try:
@@ -144,6 +144,27 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     finally:
         if metrics is not None:
             metrics.stop()
+
+
+def _print_web_addresses(metrics: "MetricsProcess") -> None:
+    if metrics.console:
+        _print(f"console on http://{address_text(*metrics.console)}/")
+    if metrics.registry:
+        _print(f"schema registry on http://{address_text(*metrics.registry)}")
+    if metrics.port:
+        _print(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
+
+
+def _close_directories(settings: "Settings") -> None:
+    """Close the log directories to other users. Call it after startup, which refuses a mistaken path."""
+    for path in dict.fromkeys(filter(None, (*settings.log_dirs, settings.text("metadata.log.dir")))):
+        try:
+            if close_folder(path):
+                _log.info("closed %s to other users; its owner and group keep their access", path)
+        except FileNotFoundError:
+            continue  # it is offline, or a controller does not use it
+        except OSError as error:
+            _log.warning("other users may be able to read the records in %s: %s", path, error.strerror)
 
 
 def _reporting_login_problems(

@@ -19,6 +19,7 @@ from barnabas.base.limits import INLINE_RESPONSE_BYTES_MAX
 from barnabas.net.client_information import ClientInformation
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.system.features import O_BINARY, O_NONBLOCK
+from barnabas.system.modes import FILE_MODE
 
 if TYPE_CHECKING:
     from barnabas.handlers.request import RequestContext
@@ -33,7 +34,6 @@ PARTITIONS_MAX: Final = 500
 PENDING_BYTES_MAX: Final = 4 * 1024 * 1024
 """The most bytes buffered in one loop iteration; further lines are dropped and counted."""
 
-_MODE: Final = 0o640
 _HIDDEN: Final = "[hidden]"
 _SECRET_FIELDS: Final = frozenset(
     ("authBytes", "salt", "saltedPassword", "requestData", "responseData", "hmac", "tokenId")
@@ -170,7 +170,7 @@ class RequestLog:
     def _open(self, path: str) -> None:
         # Non-blocking: the path may be a pipe that nobody reads.
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | O_BINARY | O_NONBLOCK
-        self._fd = os.open(path, flags, _MODE)
+        self._fd = os.open(path, flags, FILE_MODE)
         status = os.fstat(self._fd)
         self._written_bytes = status.st_size
         self._until_recheck = _RECHECK_WRITES

@@ -15,6 +15,7 @@ from barnabas.metadata.formatting import open_log_dirs
 from barnabas.metadata.image import Endpoint
 from barnabas.system.disk import OsDisk
 from barnabas.system.interpreter import python_command
+from barnabas.system.modes import FOLDER_MODE, closed_opener
 from barnabas.system.processes import OWN_GROUP, ask_to_stop, killed_with_descendants
 from barnabas.system.sockets import reserve_port
 
@@ -30,7 +31,7 @@ class Node:
     """A broker or controller process, started on construction."""
 
     def __init__(self, directory: Path, program: Sequence[str], properties: Mapping[str, object]) -> None:
-        directory.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
         config = directory / "server.properties"
         config.touch(0o600)  # overrides may hold passwords
         every = {"log.dirs": directory / "data", **properties}
@@ -41,7 +42,7 @@ class Node:
         environment = {
             k: v for k, v in os.environ.items() if not k.startswith("KAFKA_") and k != "CLUSTER_ID"
         }
-        with self.log_path.open("wb") as log:
+        with open(self.log_path, "wb", opener=closed_opener) as log:
             # In a session of its own, so that Ctrl-C does not stop the controller before the brokers.
             self.process = subprocess.Popen(
                 self.command,
@@ -156,7 +157,7 @@ class LocalCluster(ExitStack):
             raise LaunchError(f"{directory} is one broker's directory; see `barnabas cluster convert`")
         if (directory / f"broker-{brokers + 1}").exists():
             raise LaunchError(f"{directory} holds more than {brokers} brokers; raise --brokers")
-        directory.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
         lock = OsDisk().lock(str(directory / ".lock"))
         if lock is None:
             raise LaunchError(f"{directory} is in use by another cluster")

@@ -118,6 +118,7 @@ def _begin(disk: Disk, target: str, controller: MetaProperties) -> None:
     is_repeated = earlier is not None and earlier.cluster_id == controller.cluster_id
     if not names <= ({_PENDING, DIRECTORY_NAME} if is_repeated else {_PENDING}):
         raise MetadataError(f"{target} is not empty; choose a new folder for the controller")
+    make_dirs_durably(disk, target)  # as a parent, it would be open to other users
     make_dirs_durably(disk, f"{target}/{_PENDING}")
     write_meta_properties(disk, f"{target}/{_PENDING}", controller)
     make_dirs_durably(disk, f"{target}/{DIRECTORY_NAME}")

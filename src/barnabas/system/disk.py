@@ -16,6 +16,7 @@ from barnabas.system import file_calls
 from barnabas.system.descriptors import SHORTAGES, TABLE, Descriptor, FileEntry, retrying
 from barnabas.system.features import HAS_VECTORED_IO, O_BINARY, O_NONBLOCK, REFUSED, RWF_NOWAIT, read_nowait
 from barnabas.system.locks import lock_file
+from barnabas.system.modes import FILE_MODE, FOLDER_MODE
 from barnabas.system.page_cache import PAGE_BYTES, PageCache
 from barnabas.system.running_syncs import RunningSync
 from barnabas.system.volume import sync_volume
@@ -24,7 +25,6 @@ Buffer = bytes | bytearray | memoryview
 
 _IOV_MAX = 1024
 _REWRITE_BYTES = 1 << 20
-_FILE_MODE = 0o644
 TEMPORARY_SUFFIX = ".tmp"
 
 T = TypeVar("T")
@@ -98,7 +98,7 @@ class DiskFile(Protocol):
 
 
 class Disk(Protocol):
-    """A file system."""
+    """A file system. What it creates is closed to other users (see `modes`)."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> DiskFile:
         """Open for reading and writing.
@@ -119,7 +119,7 @@ class Disk(Protocol):
     def is_dir(self, path: str) -> bool: ...
 
     def make_dirs(self, path: str) -> None:
-        """Create a directory and its parents, unless they exist."""
+        """Create a directory and its parents, unless they exist. Only the last is closed to other users."""
 
     def make_dir(self, path: str) -> None:
         """Create a directory in an existing parent, unless it exists."""
@@ -331,7 +331,7 @@ class OsDisk:
             flags |= os.O_CREAT
             if exclusive:
                 flags |= os.O_EXCL
-        return OsFile(path, retrying(os.open, path, flags, _FILE_MODE), self._page_cache, flags)
+        return OsFile(path, retrying(os.open, path, flags, FILE_MODE), self._page_cache, flags)
 
     def open_readonly(self, path: str) -> OsFile:
         # Nonblocking, because opening a pipe at this path would block until it has a writer.
@@ -348,11 +348,11 @@ class OsDisk:
         return stat.S_ISDIR(_mode(path))
 
     def make_dirs(self, path: str) -> None:
-        retrying(os.makedirs, path, exist_ok=True)
+        retrying(os.makedirs, path, FOLDER_MODE, exist_ok=True)
 
     def make_dir(self, path: str) -> None:
         with suppress(FileExistsError):
-            retrying(os.mkdir, path)
+            retrying(os.mkdir, path, FOLDER_MODE)
 
     def rename(self, source: str, target: str) -> None:
         retrying(TABLE.rename, source, target)
@@ -384,7 +384,7 @@ class OsDisk:
         return retrying(file_calls.space, path)
 
     def lock(self, path: str) -> OsFile | None:
-        locked = retrying(lock_file, path, _FILE_MODE)
+        locked = retrying(lock_file, path, FILE_MODE)
         return None if locked is None else _LockedFile(path, locked[0], self._page_cache, locked[1])
 
 

@@ -197,12 +197,12 @@ def set_blocking(fd: int) -> None:
 
 
 def give_to_directory_owners(root: str, *, since_s: float) -> None:
-    """If this is root, give what it has written since a time to the owner of the directory above."""
+    """If this is root, give what it has written since a time to the owner and group of its directory."""
     if sys.platform == "win32" or os.geteuid() != 0:
         return
     for _, folders, names, folder in os.fwalk(os.path.realpath(root)):
         owner = os.fstat(folder)
-        for name in (*folders, *names) if owner.st_uid else ():
+        for name in (*folders, *names) if owner.st_uid or owner.st_gid else ():
             file = os.lstat(name, dir_fd=folder)
             is_unshared = file.st_nlink == 1 or stat.S_ISDIR(file.st_mode)
             if file.st_uid == 0 and is_unshared and file.st_mtime >= since_s:

@@ -13,6 +13,7 @@ from typing import BinaryIO, Final, NamedTuple
 
 from barnabas.system import file_calls
 from barnabas.system.features import REFUSED
+from barnabas.system.modes import closed_opener
 
 FILE_NAME: Final = ".barnabas-reserve"
 FULL_MARKER: Final = ".barnabas-disk-full"
@@ -73,7 +74,7 @@ def mark_full(directory: str, *, is_full: bool) -> None:
     """Create or delete a directory's FULL_MARKER, if that is possible."""
     with suppress(OSError):
         if is_full:
-            open(f"{directory}/{FULL_MARKER}", "ab").close()
+            open(f"{directory}/{FULL_MARKER}", "ab", opener=closed_opener).close()
         else:
             os.unlink(f"{directory}/{FULL_MARKER}")
 
@@ -94,10 +95,10 @@ def resize(directory: str, wanted: Room) -> None:
             os.unlink(f"{directory}/{name}")
     if wanted.size_bytes:
         path = f"{directory}/{FILE_NAME}"
-        with open(path, "r+b" if FILE_NAME in present else "xb", buffering=0) as file:
+        with open(path, "r+b" if FILE_NAME in present else "xb", buffering=0, opener=closed_opener) as file:
             _allocate(file, wanted.size_bytes)
     for name in spares - present:
-        open(f"{directory}/{name}", "xb").close()
+        open(f"{directory}/{name}", "xb", opener=closed_opener).close()
 
 
 def _allocate(file: BinaryIO, size_bytes: int) -> None:

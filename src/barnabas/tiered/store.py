@@ -18,6 +18,7 @@ from barnabas.storage.checkpoints.directory_checkpoints import make_dirs_durably
 from barnabas.system import file_calls
 from barnabas.system.disk import Buffer, OsDisk
 from barnabas.system.extras import install_hint
+from barnabas.system.modes import closed_opener
 
 
 class StoreError(Exception):
@@ -96,10 +97,11 @@ class DirectoryStore:
 
     def put(self, key: str, content: Buffer, *, exclusive: bool = False) -> None:
         with self._path(key) as path:
-            make_dirs_durably(self._disk, str(path.parent))
+            for folder in reversed(Path(key).parents):  # one by one, so that each is closed to other users
+                make_dirs_durably(self._disk, str(self._root / folder))
             temporary = path.with_name(f"{path.name}.{os.urandom(8).hex()}.tmp")
             try:
-                with temporary.open("xb") as file:
+                with open(temporary, "xb", opener=closed_opener) as file:
                     file.write(content)
                     file.flush()
                     file_calls.sync(file.fileno())

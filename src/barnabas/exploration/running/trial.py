@@ -14,6 +14,7 @@ from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.settling import Settling
 from barnabas.net.local_client import NoBrokerError
+from barnabas.system.modes import FOLDER_MODE
 from barnabas.testing.events import Event
 from barnabas.testing.hooks import count_requests, end_count, end_rule, mark_rule, record_history
 from barnabas.testing.journal import Journal
@@ -138,6 +139,6 @@ class Trial:
                 record_history(node, None)
         if self._history and (folder := os.environ.get("BARNABAS_KEEP_HISTORIES")):
             name = quote(self._fault.option, safe=",=")[:150] if self._fault else "run"
-            os.makedirs(folder, exist_ok=True)
+            os.makedirs(folder, FOLDER_MODE, exist_ok=True)
             shutil.copy(self._history, Path(folder, f"{time.time_ns()}-{name}.jsonl"))
         return is_hit or is_staged

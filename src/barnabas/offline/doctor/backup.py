@@ -5,10 +5,10 @@ A file that stays in the log and will change is copied. A segment that the repai
 """
 
 import os
-import shutil
 from collections.abc import Callable
 
 from barnabas.system import file_calls
+from barnabas.system.modes import FOLDER_MODE, copy_closed
 
 LINKED_ENDINGS = (".log",)
 """The files that `Backup.keep_leaving` is for."""
@@ -25,7 +25,7 @@ class Backup:
 
     def create(self) -> None:
         """Create the backup directory. Raises OSError."""
-        os.makedirs(self.target, exist_ok=True)
+        os.makedirs(self.target, FOLDER_MODE, exist_ok=True)
         self.used = True
 
     def keep(self, path: str) -> None:
@@ -74,14 +74,13 @@ class Backup:
         copy = os.path.join(
             file_calls.literal(self.target), os.path.relpath(path, file_calls.literal(self.root))
         )
-        os.makedirs(os.path.dirname(copy), exist_ok=True)
-        self.used = True
+        self.create()
+        os.makedirs(os.path.dirname(copy), FOLDER_MODE, exist_ok=True)
         return copy
 
     @staticmethod
     def _copy(path: str, copy: str) -> None:
-        shutil.copyfile(path, copy)
-        shutil.copystat(path, copy)
+        copy_closed(path, copy)
         file_calls.sync_file(copy)
 
 

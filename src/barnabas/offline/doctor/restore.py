@@ -6,7 +6,6 @@ are assigned again here, and a new producer's records would then be discarded as
 
 import errno
 import os
-import shutil
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -44,6 +43,7 @@ from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
 from barnabas.system.disk import Disk, OsDisk
+from barnabas.system.modes import copy_closed
 from barnabas.tiered.store import StoreError
 
 
@@ -170,7 +170,7 @@ def _root_of(disk: Disk, found: Examination, key: TopicPartition) -> RootReport:
 def _copy_files(disk: Disk, copy: str, incoming: str) -> None:
     for name in disk.list_dir(copy):
         if not name.startswith(log_notes.PREFIX):
-            shutil.copy2(file_calls.literal(f"{copy}/{name}"), file_calls.literal(f"{incoming}/{name}"))
+            copy_closed(file_calls.literal(f"{copy}/{name}"), file_calls.literal(f"{incoming}/{name}"))
             file_calls.sync_file(file_calls.literal(f"{incoming}/{name}"))
             if describe_file(disk, f"{incoming}/{name}") != describe_file(disk, f"{copy}/{name}"):
                 raise OSError(errno.EIO, "it differs from its original", f"{incoming}/{name}")
