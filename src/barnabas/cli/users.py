@@ -98,9 +98,12 @@ def create(
 @click.argument("name")
 @bootstrap_option
 def delete(*, name: str, bootstrap_server: Bootstrap, timeout: float) -> None:
-    """Delete a user's credentials. The user's ACLs, quotas and open connections remain."""
+    """Delete a user's credentials, delegation tokens and SCRAM connections. ACLs and quotas remain."""
     with connect(bootstrap_server, timeout) as cluster:
-        deleted = [security.delete_credential(cluster, name, mechanism) for mechanism in SCRAM]
+        # The mechanism of this login comes last, because a user who deletes itself can send nothing more.
+        own = cluster.sasl_mechanism
+        mechanisms = sorted(SCRAM, key=lambda one: one == own)
+        deleted = [security.delete_credential(cluster, name, mechanism) for mechanism in mechanisms]
     if not any(deleted):
         raise CommandFailed(f"there is no user {name}; see `barnabas users list`")
     print_line(f"Deleted user {name}.")

@@ -159,6 +159,12 @@ class Cluster:
         self._controller = -1
         self._topics: dict[str, TopicInfo] = {}
 
+    @property
+    def sasl_mechanism(self) -> str | None:
+        """The mechanism with which this client logs in, if it does."""
+        credentials = self._security and self._security.credentials
+        return credentials.mechanism if credentials else None
+
     def __enter__(self) -> "Cluster":
         return self
 

@@ -16,6 +16,7 @@ from barnabas.cluster.directory_assignments import DirectoryAssignments
 from barnabas.cluster.envelope import body_of, envelope_of
 from barnabas.cluster.membership import Membership
 from barnabas.cluster.metadata_observer import MetadataObserver
+from barnabas.cluster.orphaned_tokens import OrphanedTokens
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.config.settings import Settings
@@ -67,6 +68,8 @@ class RemoteController:
         self._settings = settings
         self._static = settings.static_values
         self._subscribers: list[Subscriber] = [self.membership.metadata_changed]
+        secret_key = settings.text("delegation.token.secret.key") or ""
+        self._orphaned_tokens = OrphanedTokens(quorum, self.image.security, secret_key)
         self._creating: set[str] = set()
         self._last_refusal: str | None = None
         self._spare_ids: range | None = None
@@ -92,6 +95,7 @@ class RemoteController:
             self.deleted_topic_ids |= delta.topic_ids_deleted
         for subscriber in self._subscribers:
             subscriber(delta, self.image)
+        self._orphaned_tokens.expire()
 
     def stop(self) -> None:
         self.quorum.close()

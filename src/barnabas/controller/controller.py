@@ -498,7 +498,7 @@ class Controller:
         removals = [
             VersionedRecord(messages.RemoveDelegationTokenRecord(token_id=token_id))
             for token_id, token in self.image.security.delegation_tokens.items()
-            if has_expired(token, now_ms)
+            if has_expired(token, now_ms) or token_id in self.image.security.orphaned_tokens
         ]
         for start in range(0, len(removals), _REMOVALS_PER_BATCH):
             self.commit(removals[start : start + _REMOVALS_PER_BATCH])

@@ -4,7 +4,7 @@ A PLAINTEXT listener uses none of them.
 """
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -99,6 +99,7 @@ class SaslGate:
     def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         session = connection.sasl
         assert session is not None
+        session.last_api_key = frame[1] if len(frame) > 1 else -1
         if session.is_permanent or session.admit(frame):
             self.inner.request_received(connection, frame)
 
@@ -122,6 +123,7 @@ class SaslSession:
         is_redelivering: the next frame was admitted once and then throttled, so it skips the expiration
             check.
         deadline: closes the connection if a login takes too long.
+        last_api_key: the low byte of the newest request's API key, which is all that a key uses.
     """
 
     __slots__ = (
@@ -139,6 +141,7 @@ class SaslSession:
         "is_authenticated",
         "is_permanent",
         "is_redelivering",
+        "last_api_key",
     )
 
     def __init__(self, gate: SaslGate, connection: ClientConnection) -> None:
@@ -150,6 +153,7 @@ class SaslSession:
         self._mechanism = ""
         self._user: str | None = None
         self._expires_ms = 0
+        self.last_api_key = -1
         self._is_raw = self.is_permanent = self.is_redelivering = False
         connection.frame_bytes_max = min(connection.frame_bytes_max, gate.frame_bytes_max)
         self._await_login()
@@ -169,6 +173,22 @@ class SaslSession:
     def _timed_out(self) -> None:
         self._log_failure("no login within sasl.authentication.timeout.ms")
         self._connection.close("authentication timed out")
+
+    def end_if_deleted(self, users: Container[str]) -> bool:
+        """End a session that one of `users` opened with SCRAM, whether with a password or a token.
+
+        It admits no further request.
+
+        Returns:
+            Whether to close the connection too. A user who deletes itself still gets the response.
+        """
+        if self._user is None or self._user not in users or not self._mechanism.startswith("SCRAM"):
+            return False
+        self._expires_ms = 0
+        self.is_permanent = self.is_redelivering = False
+        _log.info("Ending the session of connection %s: user %r was deleted", self._connection.id, self._user)
+        is_altering_users = self.last_api_key == ApiKey.ALTER_USER_SCRAM_CREDENTIALS
+        return not (is_altering_users and self._connection.requests_in_flight)
 
     def remaining_ms(self) -> int:
         """Return the time until the SASL session expires. Only for sessions that do expire."""

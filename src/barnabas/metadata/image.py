@@ -395,8 +395,8 @@ class MetadataImage:
     def _replay_no_op(self, message: Any, delta: MetadataDelta) -> None:
         """Do nothing: a NoOpRecord only advances the log."""
 
-    def _replay_security(self, message: Any, delta: MetadataDelta) -> None:  # noqa: ARG002
-        self.security.replay(message)
+    def _replay_security(self, message: Any, delta: MetadataDelta) -> None:
+        self.security.replay(message, delta.users_deleted)
 
 
 def merge_partition(before: PartitionImage, change: Any) -> PartitionImage:

@@ -30,8 +30,7 @@ def swap_image(live: MetadataImage, loaded: MetadataImage) -> MetadataDelta:
         delta.configs_changed[resource] = _changed(live.config(*resource), loaded.config(*resource))
     loaded.brokers_version += live.brokers_version + 1
     loaded.topics_version += live.topics_version + 1
-    for name in live.security.__slots__:
-        setattr(live.security, name, getattr(loaded.security, name))
+    delta.users_deleted = live.security.replace_with(loaded.security)
     loaded.security = live.security  # keep the object: other components refer to it
     for name in live.__slots__:
         setattr(live, name, getattr(loaded, name))

@@ -149,6 +149,8 @@ class MetadataDelta:
     features_changed: set[str] = field(default_factory=set)
     brokers_changed: set[int] = field(default_factory=set)
     controllers_changed: set[int] = field(default_factory=set)
+    users_deleted: set[str] = field(default_factory=set)
+    """The users who lost their last SCRAM credential, even if they have a new one by now."""
     record_count: int = 0
     topics_touched: set[bytes] = field(default_factory=set)
     """Internal to the image: the topics already copied for this delta."""

@@ -16,6 +16,7 @@ HostKey = str | tuple[int, int, int]
 """An ACL's host as written, or (address bits, host bits, network number) of a range or an IPv6 address."""
 
 _PREFIXED = 4
+_SCRAM_MECHANISMS = (1, 2)
 
 
 def quota_entity(components: list[Any]) -> QuotaEntity:
@@ -59,9 +60,11 @@ class SecurityRecords:
         "acls_by_pattern",
         "acls_revision",
         "delegation_tokens",
+        "orphaned_tokens",
         "quotas",
         "quotas_revision",
         "scram_credentials",
+        "tokens_by_owner",
     )
 
     def __init__(self) -> None:
@@ -82,10 +85,35 @@ class SecurityRecords:
         """(mechanism, user) -> UserScramCredentialRecord."""
         self.delegation_tokens: dict[str, Any] = {}
         """Token id -> DelegationTokenRecord."""
+        self.tokens_by_owner: dict[str, set[str]] = {}
+        """Principal -> the ids of its tokens."""
+        self.orphaned_tokens: set[str] = set()
+        """The tokens that were still there when their owner was deleted. They admit nobody."""
         self.quotas: dict[QuotaEntity, dict[str, float]] = {}
 
-    def replay(self, message: Any) -> None:
-        """Apply an ACL, SCRAM credential, delegation token or client quota record."""
+    def mechanisms_of(self, user: str) -> list[int]:
+        """Return the SCRAM mechanisms for which a user has a credential."""
+        return [number for number in _SCRAM_MECHANISMS if (number, user) in self.scram_credentials]
+
+    def tokens_of(self, user: str) -> set[str]:
+        """Return the ids of the delegation tokens that a user owns."""
+        return self.tokens_by_owner.get(f"User:{user}", set())
+
+    def replace_with(self, loaded: SecurityRecords) -> set[str]:
+        """Take over the content of a later snapshot; return the users that were deleted meanwhile."""
+        deleted = {user for _, user in self.scram_credentials if not loaded.mechanisms_of(user)}
+        orphaned = self.orphaned_tokens.union(*map(loaded.tokens_of, deleted))
+        loaded.orphaned_tokens |= orphaned & loaded.delegation_tokens.keys()
+        for name in self.__slots__:
+            setattr(self, name, getattr(loaded, name))
+        return deleted
+
+    def replay(self, message: Any, users_deleted: set[str]) -> None:
+        """Apply an ACL, SCRAM credential, delegation token or client quota record.
+
+        Args:
+            users_deleted: receives the user whose last credential the record removes.
+        """
         match type(message).__name__:
             case "AccessControlEntryRecord":
                 self._add_acl(bytes(message.id), message)
@@ -94,15 +122,28 @@ class SecurityRecords:
             case "UserScramCredentialRecord":
                 self.scram_credentials[message.mechanism, message.name] = message
             case "RemoveUserScramCredentialRecord":
-                self.scram_credentials.pop((message.mechanism, message.name), None)
+                removed = self.scram_credentials.pop((message.mechanism, message.name), None)
+                if removed is not None and not self.mechanisms_of(message.name):
+                    users_deleted.add(message.name)
+                    self.orphaned_tokens |= self.tokens_of(message.name)
             case "DelegationTokenRecord":
                 self.delegation_tokens[message.token_id] = message
+                self.tokens_by_owner.setdefault(message.owner, set()).add(message.token_id)
             case "RemoveDelegationTokenRecord":
-                self.delegation_tokens.pop(message.token_id, None)
+                self._remove_token(message.token_id)
             case "ClientQuotaRecord":
                 self._replay_quota(message)
             case other:
                 raise AssertionError(f"{other} is not a security record")
+
+    def _remove_token(self, token_id: str) -> None:
+        token = self.delegation_tokens.pop(token_id, None)
+        if token is None:
+            return
+        self.orphaned_tokens.discard(token_id)
+        self.tokens_by_owner[token.owner].discard(token_id)
+        if not self.tokens_by_owner[token.owner]:
+            del self.tokens_by_owner[token.owner]
 
     def _add_acl(self, acl_id: bytes, acl: Any) -> None:
         self._remove_acl(acl_id)

@@ -1,6 +1,6 @@
 """The interfaces between `net` and its callers. They are protocols, so that test doubles need no socket."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from barnabas.system.region import FileSlice
@@ -28,6 +28,7 @@ class SaslState(Protocol):
     is_authenticated: bool
     is_permanent: bool
     is_redelivering: bool
+    last_api_key: int
 
     @property
     def expects_empty_frame(self) -> bool: ...
@@ -41,6 +42,8 @@ class SaslState(Protocol):
     def authenticate(
         self, message: bytes, reply: Callable[["messages.SaslAuthenticateResponse"], None]
     ) -> None: ...
+
+    def end_if_deleted(self, users: Container[str]) -> bool: ...
 
     def remaining_ms(self) -> int: ...
 

@@ -6,12 +6,12 @@ node that has the key can compute it, and a new key invalidates all tokens.
 
 import hmac
 from base64 import b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
 from barnabas.base.clock import Clock
-from barnabas.metadata.security_records import has_expired
+from barnabas.metadata.security_records import SecurityRecords, has_expired
 from barnabas.security.sasl.scram import ITERATIONS_MIN, Scram
 
 _CREDENTIALS_MAX: Final = 4096
@@ -27,19 +27,20 @@ class TokenLogins:
     """The delegation tokens that may log in with one SCRAM mechanism.
 
     Args:
-        tokens: returns token id -> DelegationTokenRecord.
+        records: returns the metadata's current tokens.
     """
 
-    def __init__(self, scram: Scram, key: str, tokens: Callable[[], Mapping[str, Any]], clock: Clock) -> None:
+    def __init__(self, scram: Scram, key: str, records: Callable[[], SecurityRecords], clock: Clock) -> None:
         self._scram = scram
         self._key = key
-        self._tokens = tokens
+        self._records = records
         self._clock = clock
         self._derived = lru_cache(_CREDENTIALS_MAX)(self._derive)
 
     def valid(self, token_id: str) -> Any:
         """Return a token's record; None if it is unknown, has expired, or is not owned by a user."""
-        token = self._tokens().get(token_id)
+        records = self._records()
+        token = None if token_id in records.orphaned_tokens else records.delegation_tokens.get(token_id)
         if token is None or has_expired(token, self._clock.wall_ms()) or not token.owner.startswith("User:"):
             return None
         return token

@@ -220,7 +220,7 @@ class SaslListeners:
 
         tokens = None
         if key := self.settings.text("delegation.token.secret.key") or "":
-            tokens = TokenLogins(scram, key, lambda: self.image().security.delegation_tokens, self.clock)
+            tokens = TokenLogins(scram, key, lambda: self.image().security, self.clock)
         return lambda: ScramServer(scram, find, secrets.token_hex(16), secret, tokens)
 
     def _kerberos(self, own: MechanismSettings) -> Callable[[], ServerExchange]:

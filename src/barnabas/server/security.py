@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
@@ -12,7 +13,7 @@ from barnabas.config.listeners import ListenerAddress
 from barnabas.config.settings import Settings
 from barnabas.config.value_types import ConfigError
 from barnabas.handlers.services import Services
-from barnabas.metadata.image import MetadataImage
+from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener import Listener
 from barnabas.net.reactor import Reactor
@@ -84,8 +85,9 @@ class NodeSecurity:
         return self._services.image
 
     def protect(self, services: Services, listeners: Iterable[Listener]) -> None:
-        """Apply ACLs and quotas to a broker's requests and listeners."""
+        """Apply ACLs, quotas and the deletion of users to a broker's requests and listeners."""
         self._services = services
+        services.controller.subscribe(self._end_deleted_users)
 
         def quotas_changed(quotas: ClientQuotas) -> None:
             from barnabas.handlers.metering import Metering
@@ -98,6 +100,14 @@ class NodeSecurity:
             services.metering.unmute_all()  # a raised quota applies immediately
 
         restrict(services, self._settings, quotas_changed)
+
+    def _end_deleted_users(self, delta: MetadataDelta, _image: MetadataImage) -> None:
+        if not delta.users_deleted:
+            return
+        for connection in self._reactor.connections():
+            if connection.sasl is not None and connection.sasl.end_if_deleted(delta.users_deleted):
+                # Not now, because other subscribers may not have seen this change yet.
+                self._reactor.call_soon(partial(connection.close, "its user was deleted"))
 
     def close(self) -> None:
         """Stop the login threads without waiting for downloads from identity providers."""

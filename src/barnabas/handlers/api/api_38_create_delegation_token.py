@@ -90,11 +90,11 @@ def _owner(context: RequestContext, request: _Request) -> str:
 
 
 def _check_room(context: RequestContext, owner: str, renewers: list[str]) -> None:
-    tokens = context.services.image.security.delegation_tokens
+    records = context.services.image.security
 
     def is_full() -> bool:
-        owners = [one.owner for one in tokens.values()]
-        return len(owners) >= TOKENS_MAX or owners.count(owner) >= TOKENS_PER_OWNER_MAX
+        owned = records.tokens_by_owner.get(owner, ())
+        return len(records.delegation_tokens) >= TOKENS_MAX or len(owned) >= TOKENS_PER_OWNER_MAX
 
     if len(renewers) > TOKEN_RENEWERS_MAX or sum(map(len, (owner, *renewers))) > TOKEN_PRINCIPAL_CHARS_MAX:
         raise ApiError(ErrorCode.POLICY_VIOLATION)

@@ -1,7 +1,8 @@
 """AlterUserScramCredentials (key 51), v0.
 
 Stores or deletes one credential per user (KIP-554). The client derives the salted password.
-Connections that have logged in stay open until their session expires.
+Deleting a user's last credential also removes the user's delegation tokens, and each broker then closes the
+user's SCRAM connections. Any other change ends nothing.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ def handle(
     """Apply the valid SCRAM credential changes in one metadata commit."""
     controller, changes = context.services.controller, _changes(request)
     named = Counter(change.name for change in changes)
-    records, results = [], []
+    records: list[VersionedRecord] = []
+    results = []
     for change in changes:
         try:
             if named[change.name] > 1:
@@ -34,7 +36,9 @@ def handle(
                     ErrorCode.DUPLICATE_RESOURCE,
                     "The request changes this user's credentials more than once",
                 )
-            records.append(VersionedRecord(_record(controller.image, change)))
+            record = _record(controller.image, change)
+            # The tokens go first, so that a crash cannot leave them without their owner.
+            records += map(VersionedRecord, (*_token_removals(controller.image, record), record))
             results.append(_Result(user=change.name, error_message=None))
         except ApiError as error:
             results.append(_failed(change.name, error))
@@ -75,6 +79,15 @@ def _record(image: MetadataImage, change: Any) -> messages.Message:
     if not change.salted_password:
         raise ApiError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "The salted password must not be empty")
     return scram.record(change.name, bytes(change.salted_password), bytes(change.salt), change.iterations)
+
+
+def _token_removals(image: MetadataImage, record: messages.Message) -> list[messages.Message]:
+    if not isinstance(record, messages.RemoveUserScramCredentialRecord):
+        return []
+    if image.security.mechanisms_of(record.name) != [record.mechanism]:
+        return []
+    owned = sorted(image.security.tokens_of(record.name))
+    return [messages.RemoveDelegationTokenRecord(token_id=token_id) for token_id in owned]
 
 
 def _failed(user: str, error: ApiError) -> _Result:

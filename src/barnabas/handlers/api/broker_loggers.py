@@ -28,6 +28,7 @@ MODULES: Final = (
     "barnabas.cluster.loss_consent",
     "barnabas.cluster.membership",
     "barnabas.cluster.metadata_observer",
+    "barnabas.cluster.orphaned_tokens",
     "barnabas.cluster.peers",
     "barnabas.cluster.remote_controller",
     "barnabas.cluster.replica_fetcher",

@@ -1,0 +1,75 @@
+"""Asks the controller to remove the delegation tokens of deleted users.
+
+Apache Kafka's controllers keep such tokens. A broker refuses them as soon as it replays the deletion, but a
+snapshot does not show that a user was deleted. So each broker expires them in their owner's name.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import Any, Final
+
+from barnabas.base.errors import ErrorCode
+from barnabas.client.errors import error_name
+from barnabas.cluster.envelope import body_of, envelope_of
+from barnabas.cluster.quorum import Quorum
+from barnabas.controller.topic_changes import Requester
+from barnabas.metadata.security_records import SecurityRecords
+from barnabas.protocol import frames
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+
+_log = logging.getLogger(__name__)
+
+_VERSION: Final = 2
+"""Every KRaft controller with tokens has it."""
+
+
+class OrphanedTokens:
+    """Sends ExpireDelegationToken requests, one at a time, until the controller has responded to each."""
+
+    def __init__(self, quorum: Quorum, records: SecurityRecords, secret_key: str) -> None:
+        self._quorum = quorum
+        self._records = records
+        self._secret_key = secret_key
+        self._answered: set[str] = set()
+        self._is_busy = False
+
+    def expire(self) -> None:
+        """Send the next request, unless one is in flight. Call it after each change of the metadata."""
+        if self._is_busy or not self._secret_key:
+            return
+        self._answered &= self._records.orphaned_tokens
+        token_id = min(self._records.orphaned_tokens - self._answered, default=None)
+        if token_id is None:
+            return
+        from barnabas.security.delegation import token_hmac  # noqa: PLC0415 - rarely needed
+
+        mac = token_hmac(self._secret_key, token_id)
+        request = m.ExpireDelegationTokenRequest(hmac=mac, expiry_time_period_ms=-1)
+        header = frames.encode_request_header(ApiKey.EXPIRE_DELEGATION_TOKEN, _VERSION, 0, "")
+        owner = Requester(principal=self._records.delegation_tokens[token_id].owner, host="127.0.0.1")
+        self._is_busy = True
+        envelope = envelope_of(owner, header + request.encode(_VERSION))
+        self._quorum.send("requests", envelope, partial(self._received, token_id))
+
+    def _received(self, token_id: str, response: Any) -> None:
+        self._is_busy = False
+        if response is not None:
+            self._answered.add(token_id)
+            if (code := _error_of(response)) not in (ErrorCode.NONE, ErrorCode.DELEGATION_TOKEN_NOT_FOUND):
+                _log.error(
+                    "the controller refuses to remove the delegation token %s of a deleted user (%s), so "
+                    "other brokers, or this one after a restart, may accept it until it expires",
+                    token_id,
+                    error_name(code),
+                )
+        self.expire()
+
+
+def _error_of(response: Any) -> int:
+    if response.error_code:
+        return int(response.error_code)
+    body = body_of(response, ApiKey.EXPIRE_DELEGATION_TOKEN, _VERSION)
+    return m.ExpireDelegationTokenResponse.decode(body, _VERSION).error_code
