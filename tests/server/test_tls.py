@@ -13,7 +13,9 @@ from barnabas.config.settings import SettingsError, load_settings
 from barnabas.protocol import messages
 from barnabas.server.broker import Broker, StartError
 from harness.certificates import Certificates
+from harness.security import AUTHORIZER
 from harness.threaded_broker import ThreadedBroker
+from harness.wire import Wire
 
 LISTENERS = "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"
 BROKER = 4
@@ -137,3 +139,53 @@ def test_startup_fails_if_the_truststore_of_dynamic_client_authentication_is_mis
     trusted.unlink()
     with pytest.raises(StartError, match=r"restrict clients.*trusted\.pem"):
         ThreadedBroker(tmp_path / "data", *overrides(certificates))
+
+
+def without_truststore(certificates: Certificates) -> list[str]:
+    return [one for one in overrides(certificates) if not one.startswith("ssl.truststore.location")]
+
+
+ACLS = tuple(map("=".join, AUTHORIZER.items()))
+SASL_SSL = ("listeners=SASL_SSL://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256")
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        ("ssl.client.auth=required",),
+        ("listener.name.ssl.ssl.client.auth=required", "listener.name.plaintext.ssl.truststore.location=x"),
+        ("ssl.client.auth=requested", *ACLS),
+        ("listener.name.sasl_ssl.ssl.client.auth=required", *SASL_SSL),
+    ],
+)
+def test_client_certificates_without_a_truststore_stop_startup(tmp_path, given):
+    settings = [*without_truststore(Certificates(tmp_path)), *given, f"log.dirs={tmp_path}/data"]
+    with pytest.raises(StartError, match=r"SSL: ssl.client.auth=\w+ has no trust store"):
+        Broker(load_settings(overrides=settings)).start()
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        ("ssl.client.auth=requested",),
+        ("ssl.client.auth=required", "listener.name.ssl.ssl.client.auth=none", *ACLS),
+        ("listener.name.sasl_ssl.ssl.client.auth=requested", *SASL_SSL, *ACLS),
+    ],
+)
+def test_no_truststore_is_needed_where_a_certificate_gains_nothing(tmp_path, given):
+    with ThreadedBroker(tmp_path / "data", *without_truststore(Certificates(tmp_path)), *given) as running:
+        assert running.broker.addresses[-1].security_protocol.has_tls
+
+
+def test_a_dynamic_change_needs_a_truststore_too_and_a_dynamic_one_counts_at_startup(tmp_path):
+    certificates = Certificates(tmp_path)
+    with ThreadedBroker(tmp_path / "data", *without_truststore(certificates)) as running:
+        assert "has no trust store" in alter(running, ssl_client_auth="required")[1]
+        store = str(certificates.truststore)
+        assert alter(running, ssl_client_auth="required", ssl_truststore_location=store) == (0, "")
+    static = *without_truststore(certificates), "ssl.client.auth=required"
+    with ThreadedBroker(tmp_path / "data", *static) as running:
+        assert "has no trust store" in alter(running, ssl_truststore_location="")[1]
+        tls = certificates.client_context(with_certificate=True)
+        with Wire(running.broker.addresses[-1].port, tls=tls) as wire:
+            assert wire.ask(messages.ApiVersionsRequest(), 0).error_code == 0

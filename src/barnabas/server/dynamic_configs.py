@@ -30,7 +30,7 @@ from barnabas.server import component_configs as configs
 from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.server.log_moves import LogMoves
 from barnabas.server.sync_notice import log_change
-from barnabas.server.tls_settings import listener_tls, own_or_shared
+from barnabas.server.tls_settings import listener_tls, own_or_shared, require_truststore
 from barnabas.storage.log_manager import LogManager
 
 if TYPE_CHECKING:
@@ -170,6 +170,7 @@ class DynamicConfigs:
                 try:
                     config = listener_tls(then, address)
                     assert config is not None
+                    require_truststore(then, address, config)
                     is_set_aside = config != tls.config and config == self._stored_tls.get(address.name)
                     tls.check(config, None if is_set_aside else self._wall_ms())
                 except TlsConfigError as error:
@@ -184,6 +185,7 @@ class DynamicConfigs:
             try:
                 config = listener_tls(now, address)
                 assert config is not None
+                require_truststore(now, address, config)
                 self._stored_tls[address.name] = config
                 was_required = tls.config.client_auth is ClientAuth.REQUIRED
                 if at_startup:
@@ -206,6 +208,8 @@ class DynamicConfigs:
                         f"listener {address.name}: its dynamic configs restrict clients but cannot be "
                         f"applied: {error}"
                     ) from None
+                if at_startup:
+                    require_truststore(self._settings, address, tls.config)
                 _log.error("%s; the listener keeps its previous TLS configuration", error)
         if self._renew_outbound_tls is not None:
             self._renew_outbound_tls(now)

@@ -68,3 +68,22 @@ def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | No
         )
     except (TlsConfigError, SecurityConfigError) as error:
         raise TlsConfigError(f"listener {address.name}: {error}") from None
+
+
+def require_truststore(settings: Settings, address: ListenerAddress, config: TlsConfig) -> None:
+    """Raise TlsConfigError if a certificate from any public authority would gain a client something.
+
+    An optional certificate gains nothing beside a SASL login, or where ACLs do not tell clients apart.
+
+    Args:
+        settings: with the dynamic configs, which may name the trust store.
+    """
+    if config.truststore.is_set or config.client_auth is ClientAuth.NONE:
+        return
+    names_user = bool(settings.text("authorizer.class.name")) and not address.security_protocol.has_sasl
+    if config.client_auth is ClientAuth.REQUIRED or names_user:
+        raise TlsConfigError(
+            f"listener {address.name}: ssl.client.auth={config.client_auth.value} has no trust store, so a "
+            "certificate from any public authority would be accepted; set ssl.truststore.location to your "
+            "clients' authority, with ssl.truststore.type=PEM for a PEM file"
+        )
