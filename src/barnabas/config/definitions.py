@@ -7,7 +7,8 @@ their effective value, so the two cannot disagree.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Container, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
@@ -80,11 +81,16 @@ class ConfigEntry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerConfigs:
-    """A broker's raw configs in order of precedence: per-broker, cluster-wide, static."""
+    """A broker's raw configs in order of precedence: per-broker, cluster-wide, static.
+
+    Attributes:
+        provided: the static configs whose value came from a config provider.
+    """
 
     broker: Mapping[str, str]
     cluster: Mapping[str, str]
     static: Mapping[str, str]
+    provided: frozenset[str] = frozenset()
 
     def layers(self) -> tuple[tuple[ConfigSource, Mapping[str, str]], ...]:
         return (
@@ -104,9 +110,10 @@ class BrokerConfigs:
         if of_listener is not None:
             synonyms = ((name, 1), (of_listener.name, 1))
         for source, values in self.layers():
+            provided = self.provided if source is ConfigSource.STATIC_BROKER_CONFIG else ()
             for synonym, _ in synonyms:
                 if synonym in values:
-                    shown = _shown(broker_definition(synonym), values[synonym])
+                    shown = _shown(synonym, values[synonym], provided)
                     found.append(ConfigSynonym(synonym, shown, source))
         for synonym, _ in synonyms:
             if synonym in BROKER and (definition := BROKER.definition(synonym)).default is not None:
@@ -166,11 +173,22 @@ def documentation(table: ConfigTable, name: str) -> str | None:
     return f"Default of the group config {inherited.name}: {inherited.description}"
 
 
-def _shown(definition: ConfigDefinition | None, text: str) -> str | None:
-    """Return a value for DescribeConfigs; None if the config is unknown or sensitive."""
-    if definition is None or definition.sensitive:
+def is_secret(name: str, provided: Container[str] = ()) -> bool:
+    """Whether a broker config's value must not be shown: a password, a provider's, or an unknown key's."""
+    definition = broker_definition(name)
+    return definition is None or definition.sensitive or name in provided
+
+
+def without_url_logins(text: str) -> str:
+    """Return a value with the user and password of each of its URLs hidden."""
+    return re.sub(r"(?<=://)[^/\s]+@", "[hidden]@", text)
+
+
+def _shown(name: str, text: str, provided: Container[str] = ()) -> str | None:
+    """Return a broker config's value for DescribeConfigs; None if it is secret."""
+    if is_secret(name, provided):
         return None
-    return text.encode(errors="replace").decode()  # a path need not be UTF-8
+    return without_url_logins(text).encode(errors="replace").decode()  # a path need not be UTF-8
 
 
 def _normalized(definition: ConfigDefinition, text: str) -> str | None:
@@ -285,7 +303,7 @@ def describe_broker(brokers: BrokerConfigs, *, own: bool = False) -> list[Config
                 value=synonyms[0].value if synonyms else None,
                 source=synonyms[0].source if synonyms else ConfigSource.DEFAULT_CONFIG,
                 read_only=name not in BROKER or not definition.dynamic,
-                is_sensitive=definition.sensitive,
+                is_sensitive=definition.sensitive or bool(synonyms and synonyms[0].value is None),
                 type=definition.type,
                 synonyms=synonyms,
             )
@@ -299,7 +317,7 @@ def describe_cluster_default(cluster: Mapping[str, str]) -> list[ConfigEntry]:
     source = ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG
     for name, text in cluster.items():
         definition = broker_definition(name)
-        shown = _shown(definition, text)
+        shown = _shown(name, text)
         entries.append(
             ConfigEntry(
                 name=name,
@@ -394,5 +412,7 @@ __all__ = [
     "describe_topic",
     "documentation",
     "group_fallback",
+    "is_secret",
     "topic_value",
+    "without_url_logins",
 ]

@@ -24,6 +24,8 @@ from barnabas.config.definitions import (
     ConfigError,
     broker_definition,
     group_limit_names,
+    is_secret,
+    without_url_logins,
 )
 from barnabas.config.downgrades import downgrade_warnings
 from barnabas.config.environment import Environment, sasl_defaults
@@ -101,12 +103,12 @@ class Settings:
     __slots__ = (
         "_data_dir",
         "_parsed",
-        "_provided",
         "_set",
         "accepts_unsigned_tokens",
         "client_passwords",
         "cluster_id",
         "is_image",
+        "provided",
         "system_properties",
     )
 
@@ -139,7 +141,7 @@ class Settings:
         self.system_properties = system_properties or {}
         self._data_dir = data_dir
         self.cluster_id = cluster_id
-        self._provided = provided
+        self.provided = provided
         self._set = dict(values)
         self._parsed: dict[str, ConfigValue] = {}
 
@@ -219,7 +221,7 @@ class Settings:
             values,
             data_dir=self._data_dir,
             cluster_id=self.cluster_id,
-            provided=self._provided,
+            provided=self.provided,
             system_properties=self.system_properties,
             client_passwords=self.client_passwords,
             is_image=self.is_image,
@@ -300,8 +302,7 @@ class Settings:
 
     def is_secret(self, name: str) -> bool:
         """Whether a value must not be printed: a password, a provider's value, or that of an unknown key."""
-        definition = broker_definition(name)
-        return definition is None or definition.sensitive or name in self._provided
+        return is_secret(name, self.provided)
 
     def statuses(self) -> dict[str, Status]:
         """Return, for each key that the user set, whether it is applied, ignored or refused."""
@@ -321,7 +322,7 @@ class Settings:
                 if definition.internal:
                     continue
                 text = value_text(definition.default, definition.type)
-            text = text and re.sub(r"(?<=://)[^/\s,]+@", "[hidden]@", text)  # a password in a URL
+            text = text and without_url_logins(text)
             yield SettingEntry(name=name, value=None if self.is_secret(name) else text, source=source.text)
 
 
