@@ -85,7 +85,12 @@ class RemoteController:
     def broker_configs(self) -> BrokerConfigs:
         kind = ConfigResourceType.BROKER
         own = self.image.config(kind, str(self._settings.node_id))
-        return BrokerConfigs(broker=own, cluster=self.image.config(kind, ""), static=self._static)
+        return BrokerConfigs(
+            broker=own,
+            cluster=self.image.config(kind, ""),
+            static=self._static,
+            provided=self._settings.provided,
+        )
 
     def subscribe(self, subscriber: Subscriber) -> None:
         self._subscribers.append(subscriber)

@@ -143,6 +143,7 @@ class Controller:
             broker=self.image.config(kind, str(self._node.node_id)),
             cluster=self.image.config(kind, ""),
             static=self._node.static_configs,
+            provided=self._node.provided_configs,
         )
 
     def partition_rules(self) -> PartitionRules:

@@ -46,6 +46,7 @@ class NodeIdentity:
         endpoints: advertised listeners for clients.
         log_dirs: directory ids in the order of log.dirs.
         static_configs: from properties, environment and overrides.
+        provided_configs: those of them whose value came from a config provider.
         is_broker: False for the controller of a test cluster, whose brokers register over the network.
     """
 
@@ -55,6 +56,7 @@ class NodeIdentity:
     log_dirs: tuple[bytes, ...]
     rack: str | None = None
     static_configs: Mapping[str, str] = field(default_factory=dict)
+    provided_configs: frozenset[str] = frozenset()
     is_broker: bool = True
 
 

@@ -311,7 +311,7 @@ def _hide_secrets(request: dict[str, Any], api_key: int | None) -> dict[str, Any
 
 
 def _hide_configs(resource: dict[str, Any]) -> None:
-    from barnabas.config.definitions import BROKER, GROUP, TOPIC  # noqa: PLC0415
+    from barnabas.config.definitions import BROKER, GROUP, TOPIC, without_url_logins  # noqa: PLC0415
     from barnabas.metadata.image import ConfigResourceType  # noqa: PLC0415
 
     kind = resource["resourceType"]
@@ -329,3 +329,5 @@ def _hide_configs(resource: dict[str, Any]) -> None:
         name = config["name"]
         if table is None or name not in table or table.definition(name).sensitive:
             config["value"] = _HIDDEN
+        elif isinstance(config["value"], str):
+            config["value"] = without_url_logins(config["value"])

@@ -585,6 +585,7 @@ class Broker:
             log_dirs=tuple(self._directory_ids.values()),
             rack=settings.text("broker.rack"),
             static_configs=settings.static_values,
+            provided_configs=settings.provided,
         )
 
     def _make_controller(self, metadata_dir: str, node: NodeIdentity) -> Controller:

@@ -106,6 +106,7 @@ class ControllerNode:
                 controller_endpoint=endpoint,
                 log_dirs=(),
                 static_configs=settings.static_values,
+                provided_configs=settings.provided,
                 is_broker=False,
             )
             self.controller = Controller(log=log, node=node, clock=self._clock, entropy=self._entropy)
