@@ -16,11 +16,13 @@ RUN apt-get update \
  && apt-get install --yes --no-install-recommends libgssapi-krb5-2 netcat-openbsd \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/barnabas /opt/barnabas
-# A new volume takes the owner of its mount point. Compose files for other Kafka images use the last six.
+# A new volume takes the owner of its mount point. Compose files for other Kafka images use all but the first.
+# Any user may create a log directory in /tmp, so any user may write to those two.
 RUN /opt/barnabas/bin/python -m barnabas.image.links / \
  && useradd --uid 10001 --user-group barnabas \
  && install -d -o barnabas -g root -m 770 /var/lib/barnabas \
- && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data /kafka
+ && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data /kafka /kafka/data \
+ && install -d -o barnabas -g root -m 1777 /tmp/kraft-combined-logs /tmp/kafka-logs
 USER 10001
 ENV PATH=/opt/barnabas/bin:$PATH \
     XDG_DATA_HOME=/var/lib \

@@ -192,3 +192,22 @@ def test_a_compose_service_for_another_image_works_unchanged(buildah, container,
     assert broker.returncode == 0
     if any(volume.startswith("./data") for volume in volumes):
         assert len(list(tmp_path.glob("data/**/t-0/*.log"))) == 1
+
+
+@pytest.mark.parametrize(
+    ("user", "mount"), [("10001", "/kafka"), ("4242:0", "/tmp/kafka-logs"), ("4242:4242", None)]
+)
+def test_any_user_gets_closed_data_in_a_volume_or_in_tmp(buildah, container, tmp_path, user, mount):
+    os.chown(tmp_path, int(user.partition(":")[0]), 0)
+    where = f"--volume={tmp_path}:{mount}" if mount else "--env=KAFKA_LOG_DIRS=/tmp/kraft-combined-logs"
+    script = f"""
+        umask 022
+        barnabas serve --listen 127.0.0.1:9092 --topic t >&2 &
+        barnabas wait -b 127.0.0.1:9092 --topic t >&2
+        kill $!; wait $!
+        find {mount or "/tmp/kraft-combined-logs"} -path '*/t-0/*.log' -printf %m
+    """
+    with Namespaces() as network:
+        network.add(1)
+        run = [*network.prefix(1), *buildah, "run", f"--user={user}", where, container, "--"]
+        assert subprocess.check_output([*run, "sh", "-ec", script], text=True) == "640"

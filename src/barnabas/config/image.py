@@ -49,6 +49,10 @@ _DATA_DIR_OF_MOUNT: Final = {
     "/bitnami/kafka/data": "/bitnami/kafka/data",
     "/bitnami/kafka": "/bitnami/kafka/data",
     "/bitnami": "/bitnami/kafka/data",
+    "/tmp/kraft-combined-logs": "/tmp/kraft-combined-logs",
+    "/tmp/kafka-logs": "/tmp/kafka-logs",
+    "/kafka/data": "/kafka/data",
+    "/kafka": "/kafka/data",
 }
 _DATA_MOUNT: Final = (
     r"/bitnami|(/var/lib|/bitnami|/mnt)?/kafka|(/.*)?/(data|k(afka|raft)[\w-]*[_-](logs|data)[^/]*)"
@@ -85,19 +89,26 @@ def _may_exist(path: str, read_text: ReadText) -> bool:
 
 
 def data_dir(own: str, read_text: ReadText) -> str:
-    """Return another image's data directory if a volume is mounted there and `own` holds no data."""
+    """Return another image's data directory if a volume is mounted there and `own` holds no data.
+
+    Of several volumes, one with data wins, so that adding a volume never hides the data. An empty volume that
+    is read-only is there for something else.
+    """
     mounts = _mounts(read_text)
-    mounted = next((path for mount, path in _DATA_DIR_OF_MOUNT.items() if mount in mounts), None)
-    if mounted is None or _may_exist(os.path.join(own, "meta.properties"), read_text):
-        return own
-    return mounted
+    mounted = {mount: path for mount, path in _DATA_DIR_OF_MOUNT.items() if mount in mounts}
+    for path in (own, *mounted.values()) if mounted else ():
+        if _may_exist(os.path.join(path, "meta.properties"), read_text):
+            return path
+    return next((path for mount, path in mounted.items() if "ro" not in mounts[mount]), own)
 
 
-def _mounts(read_text: ReadText) -> set[str]:
+def _mounts(read_text: ReadText) -> dict[str, list[str]]:
+    """Return the options of each mount point."""
     try:
-        return {line.split(" ")[1] for line in read_text("/proc/self/mounts").splitlines()}
+        rows = [line.split(" ") for line in read_text("/proc/self/mounts").splitlines()]
     except OSError:
-        return set()
+        return {}
+    return {row[1]: "".join(row[3:4]).split(",") for row in rows}
 
 
 def warn_unused_mounts(data_dirs: Sequence[str], read_text: ReadText) -> None:

@@ -83,6 +83,26 @@ def test_a_volume_for_another_image_is_used_unless_the_own_directory_has_data():
 
 
 @pytest.mark.parametrize(
+    ("mount", "path"),
+    [
+        ("/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"),
+        ("/tmp/kafka-logs", "/tmp/kafka-logs"),
+        ("/kafka", "/kafka/data"),
+        ("/kafka/data", "/kafka/data"),
+    ],
+)
+def test_a_volume_on_kafkas_default_folders_is_used_and_no_volume_hides_data(mount, path, caplog):
+    mounted = {"/proc/self/mounts": f"a {mount} ext4 rw,errors=remount-ro 0 0\n"}
+    assert (load(mounted).log_dirs, "the volume" in caplog.text) == ([path], False)
+    assert load(mounted | {"/own/meta.properties": ""}).log_dirs == ["/own"]
+    assert f"the volume of {mount} is not used" in caplog.text
+    assert load({"/proc/self/mounts": f"a {mount} ext4 ro,relatime 0 0\n"}).log_dirs == ["/own"]
+    both = {"/proc/self/mounts": f"a {mount} ext4 rw 0 0\na /bitnami ext4 rw 0 0\n"}
+    assert load(both).log_dirs == ["/bitnami/kafka/data"]
+    assert load(both | {f"{path}/meta.properties": ""}).log_dirs == [path]
+
+
+@pytest.mark.parametrize(
     ("text", "later", "culprit"),
     [
         (SASL, {"LISTENERS": "PLAINTEXT://:1"}, "KAFKA_LISTENERS"),
@@ -166,9 +186,7 @@ def test_only_a_loopback_address_that_the_user_chose_is_intended():
     assert not load_settings(overrides=["advertised.listeners=PLAINTEXT://localhost:1"]).is_loopback_intended
 
 
-@pytest.mark.parametrize(
-    "mount", ["/kafka", "/kafka/kafka-logs-1", "/tmp/kraft-combined-logs", "/opt/kafka/data"]
-)
+@pytest.mark.parametrize("mount", ["/kafka/kafka-logs-1", "/opt/kafka/data"])
 def test_an_unused_volume_gets_a_warning_and_the_data_stays(mount, caplog):
     mounted = {"/proc/self/mounts": f"a / ext4\na {mount} ext4\na /etc/kafka ext4\na /kafka-scripts ext4\n"}
     load(mounted, LOG_DIRS=f"{mount}/below")
