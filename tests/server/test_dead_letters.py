@@ -226,33 +226,68 @@ def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived
         assert f"share group {name!r}" in either.log_path.read_text()
 
 
-def test_records_wait_a_minute_for_a_queue_that_fails_the_checks(tmp_path, caplog):
+def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_path, caplog, monkeypatch):
     def counts():
         found = ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["late"]
         return [found.get(name, 0) for name in ("written", "waiting", "dropped")]
 
-    def reject(offset):
-        settle(wire, member, (offset, offset, REJECT))
-        wait_until(lambda: "does not exist" in secured.cli("explain share late late 0"), "the refusal")
+    def waits_for(reason, skipped_ms):
+        wait_until(lambda: reason in secured.cli("explain share late late 0"), "the refusal")
+        secured.skip(skipped_ms)
+        before = len(attempts)
+        wait_until(lambda: len(attempts) > before + 1 or counts()[1] == 0, "two more attempts")
+        assert counts()[1] == 1
 
+    def enable(value):
+        secured.cli(f"configs alter topics dlq.late --set errors.deadletterqueue.group.enable={value}")
+
+    attempts, advance = [], DeadLetterQueues._advance
+    monkeypatch.setattr(DeadLetterQueues, "_advance", lambda *given: attempts.append(1) or advance(*given))
+    monkeypatch.setattr("barnabas.fetch.share.dead_letters._BACKOFF_MS_MAX", 50)
     settings = SMALL | {"group.share.record.lock.duration.ms": "600000"}
     settings |= {"group.share.max.record.lock.duration.ms": "600000"}
     with Secured(tmp_path, settings) as secured, connect(secured.running) as wire:
-        member = jobs(wire, "late", [b"v"] * 4)
+        member = jobs(wire, "late", [b"v"] * 5)
         take(wire, member)
-        for offset in 0, 1:  # the minute begins again
-            reject(offset)
-            secured.skip(35_000)
-            wire.make_topic("dlq.late", **ENABLED)
-            assert offsets(letters(wire, "dlq.late", 1)) == [offset]
+        settle(wire, member, (0, 0, REJECT))
+        waits_for("dlq.late does not exist; create it with errors.deadletterqueue.group.enable=true", 90_000)
+        wire.make_topic("dlq.late")  # as a consumer of the queue would
+        waits_for("dlq.late lacks", 90_000)
+        enable("true")
+        wait_until(lambda: counts() == [1, 0, 0], "the archiving")
+        for offset in 1, 2:  # the minute begins again
+            enable("false")
+            settle(wire, member, (offset, offset, REJECT))
+            waits_for("dlq.late lacks", 35_000)
+            enable("true")
             wait_until(lambda written=offset + 1: counts() == [written, 0, 0], "the archiving")
-            wire.ask(m.DeleteTopicsRequest(topic_names=["dlq.late"], timeout_ms=30_000), 5)
-        reject(2)
-        secured.skip(60_000)
-        wait_until(lambda: counts() == [2, 0, 1], "the end of the minute")
+        assert offsets(letters(wire, "dlq.late", 3)) == [0, 1, 2]
+        enable("false")
         settle(wire, member, (3, 3, REJECT))
-        wait_until(lambda: counts() == [2, 0, 2], "the next record, which does not wait", 30)
+        waits_for("dlq.late lacks", 0)
+        secured.skip(60_000)
+        wait_until(lambda: counts() == [3, 0, 1], "the end of the minute")
+        settle(wire, member, (4, 4, REJECT))
+        wait_until(lambda: counts() == [3, 0, 2], "the next record, which does not wait", 30)
     assert "archived without a dead letter" in caplog.text
+
+
+@pytest.mark.extended
+def test_records_wait_for_a_queue_that_the_broker_cannot_create(tmp_path):
+    def counts():
+        return ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["wide"]
+
+    with Secured(tmp_path, CREATING) as secured, connect(secured.running) as wire:
+        wire.make_topic("dlq_wide")  # its name collides with the queue's
+        member = jobs(wire, "wide", [b"v"])
+        take(wire, member)
+        settle(wire, member, (0, 0, REJECT))
+        wait_until(lambda: "does not exist" in secured.cli("explain share wide wide 0"), "the refusal")
+        for _ in range(3):
+            secured.skip(40_000)
+        assert counts().get("waiting") == 1
+        wire.delete_topic("dlq_wide")
+        assert offsets(letters(wire, "dlq.wide", 1)) == [0]
 
 
 @pytest.mark.extended

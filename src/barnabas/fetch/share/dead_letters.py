@@ -4,7 +4,7 @@ A record is first stored as ARCHIVING, then produced with acks=all, and only the
 crash in between it is produced again. Each share partition with such records has one task. What it does after
 a failure depends on what could change the result:
 
-    the queue is unavailable                    retry for as long as it takes
+    the queue is unavailable, or not set up     retry for as long as it takes
     the queue refuses the batch                 send fewer letters, then one without its copy, then none
     only an operator can help, as with an ACL   retry for a minute, then give up each letter that fails
     the record cannot be read                   retry for a minute, then send letters without their copies
@@ -44,7 +44,7 @@ _WRITES_PER_QUEUE_MAX: Final = 4
 """Limits memory, and leaves connections to the queue's leader free for other queues."""
 
 _GRACE_MS: Final = 60_000
-"""How long records wait after a permanent error, because an operator may be creating the queue or its ACL."""
+"""How long records wait after a permanent error, because an operator may be correcting a config or an ACL."""
 
 _TIMEOUT_MS: Final = 15_000
 _POLL_MS: Final = 50
@@ -121,7 +121,7 @@ class DeadLetterQueues:
         self._logged_ms.clear()
         for group_id, (topic, _) in list(self._refused.items()):
             named = self._image.config(ConfigResourceType.GROUP, group_id).get(_NAME, "")
-            if named.strip() != topic or not self._refusal(topic):
+            if named.strip() != topic or not self._refusal(topic) or self._is_awaited(topic):
                 del self._refused[group_id]
         for group_id in list(self._counts):
             if not self._image.config(ConfigResourceType.GROUP, group_id):
@@ -170,6 +170,8 @@ class DeadLetterQueues:
         if not letters or topic != config.dead_letter_topic:
             return
         if refusal := self._refusal(topic):
+            if self._is_awaited(topic) and not config.is_strict:
+                raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
             if topic and not config.is_strict:
                 now_ms = share.context.clock.monotonic_ms()
                 if now_ms < self._refused.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS:
@@ -195,7 +197,9 @@ class DeadLetterQueues:
                     share.group_id,
                 )
                 error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
-            if is_passing(error.code) or (not config.is_strict and self._may_wait(share, topic)):
+            if is_passing(error.code):
+                raise error from None
+            if not config.is_strict and (self._is_awaited(topic) or self._may_wait(share, topic)):
                 raise error from None
             self._give_up(share, letters, f"{topic} cannot be written ({error})")
 
@@ -221,17 +225,27 @@ class DeadLetterQueues:
         self._counts[share.group_id]["dropped"] += len(letters)
         share.archive([letter.offset for letter in letters])
 
+    def _is_awaited(self, topic: str) -> bool:
+        """Whether a queue has yet to be set up. A client or an operator may create it without its config."""
+        is_set_up = _ENABLE in self._image.config(ConfigResourceType.TOPIC, topic)
+        return not is_set_up and self._name_refusal(topic) is None
+
     def _refusal(self, topic: str) -> str | None:
         """Return why a topic may not be a dead letter queue, or None if it may."""
-        if not topic:
-            return "errors.deadletterqueue.topic.name is no longer set"
-        if topic.startswith("__") or not topic.startswith(self._prefix):
-            return f"the name {topic} must begin with {self._prefix!r} and not with '__'"
+        if refusal := self._name_refusal(topic):
+            return refusal
         if topic in self._image.topics:
             enabled = self._image.config(ConfigResourceType.TOPIC, topic).get(_ENABLE, "false")
             return None if TOPIC.parse(_ENABLE, enabled) else f"{topic} lacks {_ENABLE}=true"
         if not self._may_create:
-            return f"{topic} does not exist and errors.deadletterqueue.auto.create.topics.enable is false"
+            return f"{topic} does not exist; create it with {_ENABLE}=true"
+        return None
+
+    def _name_refusal(self, topic: str) -> str | None:
+        if not topic:
+            return "errors.deadletterqueue.topic.name is no longer set"
+        if topic.startswith("__") or not topic.startswith(self._prefix):
+            return f"the name {topic} must begin with {self._prefix!r} and not with '__'"
         try:
             validate_topic_name(topic)
         except ApiError:
