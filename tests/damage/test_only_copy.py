@@ -255,6 +255,45 @@ def test_a_corrupt_file_of_purges_deletes_nothing(tiered, content):
     assert (tiered.served(), tiered.objects()) == (records, objects)
 
 
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("content", [b"", b"0\n1\nx\n"])
+@pytest.mark.parametrize("then", ["nothing", "the partition is lost", "the broker replaces the file"])
+def test_no_repair_undoes_a_purge_whose_record_is_corrupt(tiered, outage, monkeypatch, content, then):
+    uploaded, path = tiered.uploaded(), tiered.site.data(1) / "tiered-purges-checkpoint"
+    outage()
+    tiered.purge(start := len(uploaded) // 2)
+    tiered.site.kill(1)
+    path.write_bytes(content)
+    if then == "the partition is lost":
+        shutil.rmtree(tiered.log)
+    elif then == "the broker replaces the file":
+        tiered.site.settle()
+        tiered.purge(1)
+        tiered.site.kill(1)
+        assert path.read_bytes() != content
+    monkeypatch.undo()
+    result = tiered.doctor(*DROP, *tiered.url)
+    assert tiered.served()[0] == uploaded[start]
+    assert (result.exit_code, "repeat the purge" in " ".join(result.output.split())) == (1, True)
+
+    tiered.purge(start)
+    assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 0
+    assert tiered.served()[0] == uploaded[start]
+
+
+def test_records_that_nobody_purged_return_once_the_corrupt_file_is_deleted(tiered):
+    records, path = tiered.served(), tiered.site.data(1) / "tiered-purges-checkpoint"
+    tiered.site.stop(1)
+    path.write_bytes(b"")
+    max(tiered.log.glob("*.index")).write_bytes(b"corrupt")
+    assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 0
+    tiered.set_log_start(len(records) // 2)
+    assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 1
+    path.unlink()
+    assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 0
+    assert tiered.served() == records
+
+
 # One path gives records up
 
 

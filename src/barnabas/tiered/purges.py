@@ -5,7 +5,9 @@ writes this file, from `Log.proven_start`. Without it, purged objects stay in th
 """
 
 import logging
+import os
 from collections.abc import Callable, Container, Iterable
+from contextlib import suppress
 
 from barnabas.base.uuids import uuid_from_text, uuid_text
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError, read_lines, write_lines
@@ -16,17 +18,21 @@ from barnabas.system.worker import RunBlocking
 _log = logging.getLogger(__name__)
 
 FILE_NAME = "tiered-purges-checkpoint"
+CORRUPT_NAME = f"{FILE_NAME}.corrupt"
+"""A corrupt file that a broker has replaced. It shows that the new one may lack purges."""
 
 
-def read_purges(disk: Disk, directory: str) -> dict[tuple[bytes, int], int]:
-    """Return the stored offsets by topic id and partition; none if the file is corrupt. Raises OSError."""
+def read_purges(disk: Disk, directory: str) -> dict[tuple[bytes, int], int] | None:
+    """Return the stored offsets by topic id and partition; None if the file is corrupt. Raises OSError."""
     path = f"{directory}/{FILE_NAME}"
     try:
-        rows = [line.split() for line in read_lines(disk, path) or ()]
+        lines = read_lines(disk, path)
+        if lines is not None and not disk.size(path):
+            return None  # even a file without entries has a header
+        rows = [line.split() for line in lines or ()]
         return {(uuid_from_text(topic_id), int(number)): int(offset) for topic_id, number, offset in rows}
-    except (CheckpointError, ValueError) as error:
-        _log.warning("%s is corrupt, so the objects of a recent purge may stay in the store: %s", path, error)
-        return {}
+    except (CheckpointError, ValueError):
+        return None
 
 
 class Purges:
@@ -40,7 +46,11 @@ class Purges:
         self._disk = disk
         self._path = f"{directory}/{FILE_NAME}"
         self._run_blocking = run_blocking
-        self._offsets = read_purges(disk, directory)
+        stored = read_purges(disk, directory)
+        if stored is None:
+            _log.warning("%s is corrupt, so the objects of a recent purge may stay in the store", self._path)
+        self._corrupt_path = f"{directory}/{CORRUPT_NAME}" if stored is None else None
+        self._offsets = stored or {}
         self._written = self._offsets.copy()
         self._is_changed = self._is_failing = False
 
@@ -78,6 +88,11 @@ class Purges:
         """Runs on the worker thread. Calls that were queued during one write share the next."""
         offsets = self._offsets.copy()
         if offsets != self._written:
+            if self._corrupt_path is not None:
+                with suppress(FileNotFoundError):
+                    self._disk.rename(self._path, self._corrupt_path)
+                self._disk.sync_dir(os.path.dirname(self._path))
+                self._corrupt_path = None
             lines = (
                 f"{uuid_text(topic_id)} {number} {offset}" for (topic_id, number), offset in offsets.items()
             )

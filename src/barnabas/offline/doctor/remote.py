@@ -29,7 +29,7 @@ from barnabas.system.disk import OsDisk
 from barnabas.tiered.history import History
 from barnabas.tiered.layout import SNAPSHOT_NAME, RemoteSegment, topic_prefix
 from barnabas.tiered.objects import PartitionObjects
-from barnabas.tiered.purges import read_purges
+from barnabas.tiered.purges import CORRUPT_NAME, FILE_NAME, read_purges
 from barnabas.tiered.store import CorruptObjectError, ObjectStore
 
 _NOTE = "remote-tier"
@@ -43,13 +43,23 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
     """
     found.store = store
     for root in found.roots if store else ():
-        found.purges |= read_purges(OsDisk(), root.path)
+        _add_purges(found, root.path)
     for target, report in found.partitions:
         if store is None and report.tier_doubt and found.cluster.image:
             report.add(note(_NOTE, report.path, "has a remote tier, which is only checked with --remote-url"))
         objects = objects_of(found, target, report)
         if (history := compare_tier(found, target, report)) and objects:
             report.add_all(_check_objects(objects, history, report, _served_from(target, report), jobs))
+
+
+def _add_purges(found: Examination, root: str) -> None:
+    disk = OsDisk()
+    purges = read_purges(disk, root)
+    found.purges |= purges or {}
+    if purges is None:
+        found.corrupt_purges.append(f"{root}/{FILE_NAME}")
+    if disk.exists(f"{root}/{CORRUPT_NAME}"):
+        found.corrupt_purges.append(f"{root}/{CORRUPT_NAME}")
 
 
 def examine_again(found: Examination, *, jobs: int, changed: Collection[str]) -> None:
@@ -93,16 +103,30 @@ def compare_tier(found: Examination, target: PartitionToExamine, report: Partiti
     if not (history.manifest.sequence or report.tier_doubt):
         return None
     purged_to = found.purges.get((report.topic_id or b"", target.partition), 0)
-    if report.segments and not target.live:
-        report.hidden = history.hidden(max(history.manifest.log_start_offset, purged_to), start)
-    if hidden := report.hidden:
-        cause = (
-            f"offsets {hidden[0]} to {hidden[-1]} are in the remote tier, but below the log start offset "
-            f"{start}, and no purge is recorded; a repair serves them again, so repeat any purge first"
-        )
-        report.add(damage("hidden-records", report.path, cause, Fix.REBUILD))
+    hidden = history.hidden(max(history.manifest.log_start_offset, purged_to), start)
+    if hidden and report.segments and not target.live:
+        _report_hidden(found, report, hidden, start)
     compare_start(history, report, _served_from(target, report))
     return history
+
+
+def _report_hidden(found: Examination, report: PartitionReport, hidden: range, start: int) -> None:
+    """Report uploads below the log start offset. A repair serves them, unless they may have been purged."""
+    cause = (
+        f"offsets {hidden[0]} to {hidden[-1]} are in the remote tier, but below the log start offset {start}"
+    )
+    if found.corrupt_purges:
+        files = " and ".join(found.corrupt_purges)
+        cause += (
+            f"; no repair serves them, because they may have been purged and {files} is empty or corrupt. "
+            "If they were, start the broker, repeat the purge and check again. If not, delete that file and "
+            "repair again"
+        )
+        report.add(damage("hidden-records", report.path, cause))
+        return
+    report.hidden = hidden
+    cause += ", and no purge is recorded; a repair serves them again, so repeat any purge first"
+    report.add(damage("hidden-records", report.path, cause, Fix.REBUILD))
 
 
 def _served_from(target: PartitionToExamine, report: PartitionReport) -> int:
