@@ -13,10 +13,13 @@ from barnabas.client import configs, groups, security, transactions
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
+from barnabas.security.errors import AuthenticationError
+from barnabas.security.sasl.client import Credentials
 from barnabas.testing import ClientError, KafkaBroker, KafkaCluster, StartupError
 from barnabas.testing.seed import command_topics, load_seed
 from harness.namespaces import Namespaces
 from harness.ports import claimable_ports
+from harness.security import log_in
 from harness.wire import Wire
 
 pytestmark = pytest.mark.extended
@@ -80,6 +83,23 @@ def test_the_container_listener_is_reachable_from_another_network_namespace_and_
         for port in (kafka.brokers[0].port, kafka.brokers[0]._internal_port):
             with pytest.raises(ConnectionRefusedError):
                 socket.create_connection((host, port))
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.filterwarnings("ignore:the container listener")
+@pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256"])
+def test_the_container_listener_refuses_the_manuals_password_but_takes_the_tests_own(mechanism):
+    def log_in_as(user, password):
+        with Wire(int(kafka.container_bootstrap_servers.rpartition(":")[2])) as wire:
+            log_in(wire, Credentials(mechanism, user, password))
+
+    options = {"users": {"shop": "chosen"}, "sasl_mechanism": mechanism, "container_listener": "127.0.0.1"}
+    with KafkaBroker(**options) as kafka:
+        log_in_as("shop", "chosen")
+        log_in_as("test", kafka.confluent_config["sasl.password"])
+        with pytest.raises(AuthenticationError):
+            log_in_as("test", "test-secret")
+    assert KafkaBroker(security="SASL_PLAINTEXT")._passwords == {"test": "test-secret"}
 
 
 @pytest.mark.parametrize("kind", [KafkaBroker, KafkaCluster])

@@ -42,6 +42,7 @@ from barnabas.testing.node_settings import (
     HOST,
     INTERNAL_LISTENER,
     INTERNAL_USER,
+    MECHANISMS,
     PASSWORD,
     RESERVED,
     RESERVED_PER_NODE,
@@ -186,7 +187,10 @@ class KafkaBase:
         self._security = Security(
             protocol, options.get("sasl_mechanism"), mutual_tls=mutual_tls, kerberos=kerberos, oauth=oauth
         )
-        self._passwords = {USERNAME: PASSWORD} | self._seed.passwords
+        # The manual's password would admit the whole network. OAuth uses it only on loopback.
+        is_exposed = self._container is not None and self._security.mechanism in MECHANISMS
+        password = os.urandom(16).hex() if is_exposed else PASSWORD
+        self._passwords = {USERNAME: password} | self._seed.passwords
         self._configure_access()
         self._has_console = arguments.flag("console", options.get("console"))
         self._has_registry = arguments.flag("schema_registry", options.get("schema_registry"))
