@@ -96,6 +96,28 @@ def test_a_write_based_on_stale_state_is_not_stored_and_is_retried_with_a_new_id
     assert [json.loads(one.value)["id"] for one in kafka.records("_schemas")[-others - 1 :]] == ids
 
 
+@pytest.mark.extended
+def test_beyond_loopback_a_browser_needs_an_allowed_host_and_a_program_does_not(tmp_path):
+    browser = {"Accept-Language": "en"}
+    node = {"Accept-Language": "*", "Sec-Fetch-Mode": "cors"}
+    with reserved_port() as port:
+        settings = {
+            "schema.registry.listener": f"0.0.0.0:{port}",
+            "schema.registry.allowed.hosts": "ours.test",
+        }
+        with BarnabasBroker(tmp_path, overrides=LONG_RUNNING | settings):
+            http = Visitor(f"http://127.0.0.1:{port}")
+            for host, headers, status in (
+                ("rebound.test", browser, 421),
+                ("rebound.test", {"Accept-Language": "*", "User-Agent": "node"}, 421),
+                ("ours.test", browser, 200),
+                ("192.0.2.1", browser, 200),
+                ("kafka", {}, 200),
+                ("kafka.default.svc", node, 200),
+            ):
+                assert http("/subjects", Host=f"{host}:{port}", **JSON | headers)[0] == status, host
+
+
 def test_the_stores_next_offset_advances_only_after_a_whole_batch_is_applied(kafka, monkeypatch):
     """No batch has the epoch of such an offset, so nothing would fence a write there."""
     own, decode, seen = store.Store(), records.decode, set()
@@ -118,7 +140,7 @@ def test_lookups_are_served_while_every_thread_for_changes_is_busy(kafka, monkey
         mechanisms=(),
         allowed_hosts=(),
     )
-    app = RegistryApp(target, store.Store(), Parser(), checks_host=False)
+    app = RegistryApp(target, store.Store(), Parser(), is_on_loopback=False)
     released, problems = threading.Event(), changes.Candidate.problems
     monkeypatch.setattr(changes.Candidate, "problems", lambda *one: released.wait() and problems(*one))
 

@@ -826,7 +826,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("schema.registry.listener", STRING, None, LOW, "", "own", APPLIED,
      "HOST:PORT of the schema registry. A port alone is on localhost."),
     ("schema.registry.allowed.hosts", STRING, None, LOW, "", "own", APPLIED,
-     "Comma-separated host names that a registry on loopback accepts besides localhost and IP addresses."),
+     "Comma-separated host names that the registry accepts besides localhost and IP addresses. Beyond "
+     "loopback, only browsers need one."),
     ("metrics.listener", STRING, None, LOW, "", "own", APPLIED,
      "HOST:PORT on which a separate process serves /metrics and /health over HTTP."),
     ("remote.log.storage.url", STRING, None, MEDIUM, "", "own", APPLIED,

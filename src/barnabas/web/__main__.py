@@ -76,7 +76,9 @@ def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict
         sys.setswitchinterval(SWITCH_INTERVAL_S)
         options = json.loads(read_inherited(REGISTRY_TARGET_FD))
         store, parser = Store(options["replicas"], options["history"]), Parser()
-        app = RegistryApp(Target(**options["target"]), store, parser, checks_host=options["checks_host"])
+        app = RegistryApp(
+            Target(**options["target"]), store, parser, is_on_loopback=options["is_on_loopback"]
+        )
         apps[REGISTRY_FD] = {"app": app, "limit_concurrency": CONNECTIONS_MAX, "timeout_keep_alive": 10}
     if CONSOLE_FD in inherited:
         from barnabas.web.console.access import Target

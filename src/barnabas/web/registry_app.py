@@ -50,9 +50,9 @@ Message = dict[str, Any]
 
 
 class RegistryApp:
-    def __init__(self, target: Target, store: Store, parser: Parser, *, checks_host: bool) -> None:
+    def __init__(self, target: Target, store: Store, parser: Parser, *, is_on_loopback: bool) -> None:
         self._target, self._store, self._parser = target, store, WorkerParser(parser)
-        self._checks_host = checks_host
+        self._is_on_loopback = is_on_loopback
         self._threads = {kind: CapacityLimiter(count) for kind, count in _THREADS_MAX.items()}
         self._idle: list[Cluster] = []
         self._mechanisms = [one for one in target.mechanisms if one != OAUTHBEARER]
@@ -110,7 +110,9 @@ class RegistryApp:
         """Reject a wrong Host or Content-Type, and any request with Origin, which comes from a browser."""
         if "origin" in headers:
             raise RegistryError(Code.FORBIDDEN, "Requests from web pages are not allowed")
-        if self._checks_host and not self._target.allows_host(headers.get("host", "")):
+        # Beyond loopback, programs use names that the broker cannot know, such as a container's.
+        checks_host = self._is_on_loopback or _may_be_rebound(headers)
+        if checks_host and not self._target.allows_host(headers.get("host", "")):
             raise RegistryError(Code.MISDIRECTED, "This host name is not in schema.registry.allowed.hosts")
         media_type = headers.get("content-type", "").partition(";")[0].strip().lower()
         if method in ("POST", "PUT") and media_type and not media_type.endswith(("json", "/octet-stream")):
@@ -242,3 +244,13 @@ async def _send(send: Callable[[Message], Awaitable[None]], status: int, content
     for at in range(0, len(content) or 1, _PIECE_BYTES):
         end = at + _PIECE_BYTES
         await send({"type": "http.response.body", "body": content[at:end], "more_body": end < len(content)})
+
+
+def _may_be_rebound(headers: dict[str, str]) -> bool:
+    """Whether a request may come from a web page whose own name now resolves to this machine.
+
+    Such a page sends a GET without Origin. Its browser adds Accept-Language, which a page cannot remove.
+    Node's `fetch` adds that too, but also Sec-Fetch-Mode, which a browser sends only to localhost or over
+    HTTPS, and which a page cannot set.
+    """
+    return "accept-language" in headers and "sec-fetch-mode" not in headers

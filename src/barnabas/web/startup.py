@@ -50,7 +50,7 @@ def start_web(
             target = _target(settings, broker, host, "schema.registry", registry_listener)
             _check_exposure(broker, host, "schema.registry", "read and write")
             replicas = settings.integer("offsets.topic.replication.factor") if settings.is_clustered else 1
-            options = {"target": target, "replicas": replicas, "checks_host": _is_loopback(host)}
+            options = {"target": target, "replicas": replicas, "is_on_loopback": _is_loopback(host)}
             options["history"] = history_of(broker.image)
             process.add_registry((host, registry[1]), options)
     except MetricsError:
