@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from barnabas.cli.root import root
+from barnabas.launcher.local_cluster import Node
 from barnabas.system.modes import close_folder
 from barnabas.testing import KafkaBroker
 from barnabas.tiered.store import DirectoryStore
@@ -88,6 +89,11 @@ def test_a_remote_tier_in_a_directory_is_closed_and_the_umask_decides_about_the_
     DirectoryStore(tmp_path).put("cluster/topic/0/segment/0.log", b"secret")
     os.umask(0o022)
     assert modes(tmp_path / "cluster") == wanted
+
+
+def test_the_folder_of_a_local_clusters_node_is_closed_whatever_its_program_creates(tmp_path):
+    node = Node(tmp_path / "controller", ["true"], {})
+    assert (node.process.wait(), modes(tmp_path / "controller")) == (0, {0o750, 0o640, 0o600})
 
 
 @pytest.mark.extended

@@ -15,7 +15,7 @@ from barnabas.metadata.formatting import open_log_dirs
 from barnabas.metadata.image import Endpoint
 from barnabas.system.disk import OsDisk
 from barnabas.system.interpreter import python_command
-from barnabas.system.modes import FOLDER_MODE, closed_opener
+from barnabas.system.modes import FOLDER_MODE, close_folder, closed_opener
 from barnabas.system.processes import OWN_GROUP, ask_to_stop, killed_with_descendants
 from barnabas.system.sockets import reserve_port
 
@@ -31,7 +31,8 @@ class Node:
     """A broker or controller process, started on construction."""
 
     def __init__(self, directory: Path, program: Sequence[str], properties: Mapping[str, object]) -> None:
-        directory.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
+        close_folder(str(directory))  # Apache Kafka's controller creates open files
         config = directory / "server.properties"
         config.touch(0o600)  # overrides may hold passwords
         every = {"log.dirs": directory / "data", **properties}
