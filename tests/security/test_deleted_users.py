@@ -22,10 +22,9 @@ from harness.security import (
 from harness.waiting import retry, wait_until
 from harness.wire import fetch_request
 from tests.security.secured import Secured
-from tests.security.test_delegation_tokens import (
+from tests.security.tokens import (
     KEY,
     USERS,
-    WITH_KAFKA,
     Broker,
     create,
     credentials,
@@ -130,7 +129,9 @@ def test_a_broker_that_skips_to_a_snapshot_notices_the_deletion():
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("controller", [BARNABAS, pytest.param(KAFKA, marks=WITH_KAFKA)])
+@pytest.mark.parametrize(
+    "controller", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.java])]
+)
 def test_a_deletion_takes_effect_on_every_broker_and_at_the_controller(tmp_path, controller):
     protocols = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"
     settings = AUTHORIZER | KEY | USERS | {"listener.security.protocol.map": protocols}
