@@ -189,8 +189,7 @@ class KafkaBase:
         )
         # The manual's password would admit the whole network. OAuth uses it only on loopback.
         is_exposed = self._container is not None and self._security.mechanism in MECHANISMS
-        password = os.urandom(16).hex() if is_exposed else PASSWORD
-        self._passwords = {USERNAME: password} | self._seed.passwords
+        self._passwords = {USERNAME: os.urandom(16).hex() if is_exposed else PASSWORD} | self._seed.passwords
         self._configure_access()
         self._has_console = arguments.flag("console", options.get("console"))
         self._has_registry = arguments.flag("schema_registry", options.get("schema_registry"))
