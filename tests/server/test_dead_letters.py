@@ -226,7 +226,16 @@ def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived
         assert f"share group {name!r}" in either.log_path.read_text()
 
 
-def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_path, caplog, monkeypatch):
+@pytest.fixture
+def attempts(monkeypatch):
+    """A list that grows with each attempt to archive records, which are repeated without a long backoff."""
+    made, advance = [], DeadLetterQueues._advance
+    monkeypatch.setattr(DeadLetterQueues, "_advance", lambda *given: made.append(1) or advance(*given))
+    monkeypatch.setattr("barnabas.fetch.share.dead_letters._BACKOFF_MS_MAX", 50)
+    return made
+
+
+def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_path, caplog, attempts):
     def counts():
         found = ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["late"]
         return [found.get(name, 0) for name in ("written", "waiting", "dropped")]
@@ -241,9 +250,6 @@ def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_pa
     def enable(value):
         secured.cli(f"configs alter topics dlq.late --set errors.deadletterqueue.group.enable={value}")
 
-    attempts, advance = [], DeadLetterQueues._advance
-    monkeypatch.setattr(DeadLetterQueues, "_advance", lambda *given: attempts.append(1) or advance(*given))
-    monkeypatch.setattr("barnabas.fetch.share.dead_letters._BACKOFF_MS_MAX", 50)
     settings = SMALL | {"group.share.record.lock.duration.ms": "600000"}
     settings |= {"group.share.max.record.lock.duration.ms": "600000"}
     with Secured(tmp_path, settings) as secured, connect(secured.running) as wire:
@@ -273,7 +279,7 @@ def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_pa
 
 
 @pytest.mark.extended
-def test_records_wait_for_a_queue_that_the_broker_cannot_create(tmp_path):
+def test_records_wait_for_a_queue_that_the_broker_cannot_create(tmp_path, attempts):
     def counts():
         return ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["wide"]
 
@@ -283,8 +289,9 @@ def test_records_wait_for_a_queue_that_the_broker_cannot_create(tmp_path):
         take(wire, member)
         settle(wire, member, (0, 0, REJECT))
         wait_until(lambda: "does not exist" in secured.cli("explain share wide wide 0"), "the refusal")
-        for _ in range(3):
-            secured.skip(40_000)
+        secured.skip(90_000)
+        before = len(attempts)
+        wait_until(lambda: len(attempts) > before + 1 or not counts().get("waiting"), "two more attempts")
         assert counts().get("waiting") == 1
         wire.delete_topic("dlq_wide")
         assert offsets(letters(wire, "dlq.wide", 1)) == [0]
