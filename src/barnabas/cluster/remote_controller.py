@@ -16,6 +16,7 @@ from barnabas.cluster.directory_assignments import DirectoryAssignments
 from barnabas.cluster.envelope import body_of, envelope_of
 from barnabas.cluster.membership import Membership
 from barnabas.cluster.metadata_observer import MetadataObserver
+from barnabas.cluster.orphaned_tokens import OrphanedTokens
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.config.settings import Settings
@@ -67,6 +68,8 @@ class RemoteController:
         self._settings = settings
         self._static = settings.static_values
         self._subscribers: list[Subscriber] = [self.membership.metadata_changed]
+        secret_key = settings.text("delegation.token.secret.key") or ""
+        self._orphaned_tokens = OrphanedTokens(quorum, self.image.security, secret_key)
         self._creating: set[str] = set()
         self._last_refusal: str | None = None
         self._spare_ids: range | None = None
@@ -82,7 +85,12 @@ class RemoteController:
     def broker_configs(self) -> BrokerConfigs:
         kind = ConfigResourceType.BROKER
         own = self.image.config(kind, str(self._settings.node_id))
-        return BrokerConfigs(broker=own, cluster=self.image.config(kind, ""), static=self._static)
+        return BrokerConfigs(
+            broker=own,
+            cluster=self.image.config(kind, ""),
+            static=self._static,
+            provided=self._settings.provided,
+        )
 
     def subscribe(self, subscriber: Subscriber) -> None:
         self._subscribers.append(subscriber)
@@ -92,6 +100,7 @@ class RemoteController:
             self.deleted_topic_ids |= delta.topic_ids_deleted
         for subscriber in self._subscribers:
             subscriber(delta, self.image)
+        self._orphaned_tokens.expire()
 
     def stop(self) -> None:
         self.quorum.close()
