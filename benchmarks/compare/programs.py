@@ -226,6 +226,17 @@ PROGRAMS = {
         " There are nine alternating rounds of half a second. No client reaches its byte-rate quota. The rows"
         " for racks and for the reassignment use clusters, whose nodes share the CPUs.",
     ),
+    "first-read": Program(
+        title="First read after a restart",
+        module="benchmarks.first_read",
+        syncs=UNSYNCED,
+        runs_on_request=True,
+        quick_options="--rounds 1 --mib 8",
+        method="One client reads a partition of 256 MiB in fetches of 1 MiB over loopback, twice after each"
+        " of nine restarts. The log is in the page cache, and only the first read verifies it. Records have"
+        " 100 bytes. The figures are medians of the CPU time of all the broker's threads, with the range of"
+        " the ratio in brackets. The last column also includes loading the log from the disk.",
+    ),
     "scrub": Program(
         title="Scrub",
         module="benchmarks.scrub",

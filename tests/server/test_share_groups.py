@@ -228,6 +228,28 @@ def test_a_share_consumer_receives_all_records_of_segments_outside_the_page_cach
         drain(wire, member, 300)
 
 
+@pytest.mark.extended
+def test_f48_a_share_consumer_gets_an_error_for_bytes_that_changed_between_two_runs(tmp_path):
+    with BarnabasBroker(tmp_path, overrides=SMALL) as broker:
+        with connect(broker) as wire:
+            member = queue(wire, "flipped", 30)
+        broker.stop()
+        path = min(broker.data_dir.glob("flipped-0/*.log"))
+        content = bytearray(path.read_bytes())
+        content[80:84] = b"????"  # in the first batch's records, and too much for a repair
+        path.write_bytes(content)
+        broker.start()
+        with connect(broker) as wire:
+
+            def first_result():
+                member.epoch = 0  # a new session
+                found = partition(wire, member.fetch())
+                assert not found.acquired_records
+                return found.error_code == ErrorCode.CORRUPT_MESSAGE
+
+            wait_until(first_result, "the error")
+
+
 def test_a_share_session_keeps_at_most_1000_unknown_partitions_and_a_huge_offset_query_is_refused(broker):
     with connect(broker) as wire:
         member = queue(wire, "bounded")

@@ -140,7 +140,8 @@ class Broker:
         self.logs = Logs(self.clock, self.timeline)
         self.image = MetadataImage()
         self.configs: dict[str, LogConfig] = {TOPIC: config or LogConfig()}
-        own = {name: options.pop(name, None) for name in ("select_replica", "is_throttled", "verifier")}
+        own = {name: options.pop(name, None) for name in ("select_replica", "is_throttled")}
+        own["verifies_all"] = options.pop("verifies_all", False)
         self.manager = ReplicaManager(
             local_id=LOCAL_ID,
             clock=self.timeline,

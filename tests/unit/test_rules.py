@@ -12,7 +12,7 @@ from tools.generate.fetch_rules import PAGE, page
 ROOT = Path(__file__).resolve().parents[2]
 RULES = load_rules()
 NAMES = [
-    *(f"F{number}" for number in range(1, 48)),
+    *(f"F{number}" for number in range(1, 49)),
     *(f"P{number}" for number in range(1, 6)), "E1", "E2", "E3",
     *re.findall(r"(?m)^\| (R\d+) \|", (ROOT / "docs/internals/replication.md").read_text()),
     *(f"{area}{number + 1}" for area, count in (("T", 6), ("S", 6), ("A", 4)) for number in range(count)),

@@ -182,10 +182,11 @@ This is more than one disk can serve at once to consumers that are catching up.
 IDEMPOTENT_REQUESTS_MAX = 5
 """Unacknowledged Produce requests of an idempotent producer on one connection, as in Apache Kafka."""
 
-COLD_READ_TRIES_MAX = 4
+COLD_READ_TRIES_MAX = 5
 """Retries of a lookup that hit an uncached page, after which it may block the event loop on the disk.
 
-One is for the index, one for the batch headers, and two for pages evicted or truncated in the meantime.
+One is for the index, one for the batch headers, one for the check of the slice, and two for pages evicted or
+truncated in the meantime.
 """
 
 TIME_SEARCH_TRIES_MAX = 64

@@ -5,9 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from barnabas.system.region import LeasedFile
+
 if TYPE_CHECKING:
     from barnabas.storage.slice_check import CheckedSlice
-    from barnabas.system.region import LeasedFile
+
+CheckKey = tuple[LeasedFile, int, int]
+"""A slice's file and position, and how often its log has been truncated."""
 
 
 @dataclass(slots=True)
@@ -16,11 +20,11 @@ class ReadAttempt:
 
     Attributes:
         deferrals_left: how often the read may still raise ColdReadError. Its caller counts that down.
-        checked: the results of this fetch's CRC checks on worker threads, by file and position.
+        checked: the results of this fetch's CRC checks on worker threads, which a truncation outdates.
     """
 
     deferrals_left: int = 0
-    checked: dict[tuple[LeasedFile, int], CheckedSlice] | None = None
+    checked: dict[CheckKey, CheckedSlice] | None = None
 
     @property
     def may_wait(self) -> bool:

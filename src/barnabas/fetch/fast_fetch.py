@@ -64,7 +64,7 @@ class FastFetches:
         if isinstance(decoded, str):
             return decoded
         requests, params = decoded.requests, decoded.params
-        if self._fetches.verifier is not None:
+        if self._fetches.verifies_all:
             return Decline.CONFIG
         if decoded.rack_id and self._fetches.selects_replicas and not params.is_from_follower:
             params.client_metadata = client_in_rack(context, decoded.rack_id)

@@ -5,12 +5,13 @@ It serves the first read and the read after a wakeup. `service.py` decides wheth
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import IsThrottled
+from barnabas.fetch.verifier import FetchVerifier
 from barnabas.replica.fetch import (
     ClientMetadata,
     FetchParams,
@@ -28,9 +29,6 @@ from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA
 from barnabas.storage.remote_tier import REMOTE_SEGMENT
 from barnabas.system.cold_reads import ColdReadError
 
-if TYPE_CHECKING:
-    from barnabas.fetch.verifier import FetchVerifier
-
 SelectReplica = Callable[[ClientMetadata, Partition, int], int | None]
 """Returns the preferred read replica for a consumer and its fetch offset (KIP-392)."""
 
@@ -45,7 +43,7 @@ class FetchReader:
         select_replica: None never redirects consumers.
         is_throttled: None never throttles followers.
         cold_tries_max: how often a read may be deferred for data that is not in memory (F44).
-        verifier: checks CRCs; None checks only those of damaged logs.
+        verifies_all: `fetch.verify.crc`.
 
     Attributes:
         remote_wait_ms: `remote.fetch.max.wait.ms`; 0 without tiered storage.
@@ -55,13 +53,12 @@ class FetchReader:
         "_cold_tries_max",
         "_local_id",
         "_now_ms",
-        "_of_damaged",
         "_partitions",
         "_select_replica",
-        "_verifier",
         "_watermark_moved",
         "is_throttled",
         "remote_wait_ms",
+        "verifier",
     )
 
     def __init__(
@@ -74,7 +71,7 @@ class FetchReader:
         select_replica: SelectReplica | None,
         is_throttled: IsThrottled | None,
         cold_tries_max: int = 0,
-        verifier: "FetchVerifier | None" = None,
+        verifies_all: bool = False,
     ) -> None:
         self._local_id = local_id
         self._partitions = partitions
@@ -83,8 +80,7 @@ class FetchReader:
         self._select_replica = select_replica
         self.is_throttled = is_throttled
         self._cold_tries_max = cold_tries_max
-        self._verifier = verifier
-        self._of_damaged: FetchVerifier | None = None
+        self.verifier = FetchVerifier(verifies_all=verifies_all, has_workers=cold_tries_max > 0)
         self.remote_wait_ms = 0
 
     @property
@@ -139,11 +135,12 @@ class FetchReader:
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
         attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
-        may_wait, by_name = attempt.may_wait, self._partitions.by_name
+        may_wait, by_name, verifier = attempt.may_wait, self._partitions.by_name, self.verifier
         try:
             for request in requests:
                 own_trace = trace if trace and trace.request is request else None
                 partition = by_name.get((request.topic, request.partition))
+                checked_bytes = 0
                 try:
                     if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
                         result = FetchPartitionResult(self._lookup_error(request, partition))
@@ -152,12 +149,13 @@ class FetchReader:
                         result = self._read_partition(
                             partition, request, params, records_bytes, is_first, may_wait, own_trace
                         )
-                        is_checked = self._verifier is not None or partition.log.damage is not None
-                        if is_checked and _has_local_records(result):
+                        if result.records and verifier.is_due(partition.log, request, attempt, result):
+                            checked_bytes = result.records.length
                             arguments = request, params, records_bytes, is_first, may_wait, own_trace
                             again = partial(self._read_partition, partition, *arguments)
-                            verifier = self._verifier or self._verifier_of_damaged()
-                            result = verifier.verified(partition, request, attempt, result, again)
+                            result = verifier.verified(
+                                partition, request, attempt, result, again, trace=own_trace
+                            )
                 except ApiError as error:
                     result = FetchPartitionResult(error.code)
                     if own_trace:
@@ -165,6 +163,7 @@ class FetchReader:
                 except ColdReadError as error:
                     # Continue, so that the pages of all partitions are loaded in parallel.
                     cold = error if cold is None else cold.joined(error)
+                    records_bytes += checked_bytes  # or more would be checked than fits in the response
                     continue
                 results.append(result)
                 if result.records is not None:
@@ -204,12 +203,6 @@ class FetchReader:
         if result.diverging_epoch is not None:
             return so_far or FetchReason.DIVERGING_EPOCH
         return so_far or FetchReason.PREFERRED_REPLICA
-
-    def _verifier_of_damaged(self) -> "FetchVerifier":
-        from barnabas.fetch.verifier import FetchVerifier  # noqa: PLC0415 - most brokers need none
-
-        self._of_damaged = self._of_damaged or FetchVerifier()
-        return self._of_damaged
 
     def _read_partition(  # noqa: PLR0917 - the verifier repeats the call
         self,
@@ -288,14 +281,6 @@ class FetchReader:
         if not request.topic and request.topic_id != NULL_UUID:
             return ErrorCode.UNKNOWN_TOPIC_ID
         return self._partitions.missing_error(request.topic, request.partition)
-
-
-def _has_local_records(result: FetchPartitionResult) -> bool:
-    """Whether a result has records from a local segment, which need a CRC check.
-
-    Remote records were verified on upload and again on download.
-    """
-    return result.records is not None and result.offset_metadata.segment_base_offset != REMOTE_SEGMENT
 
 
 def _redirect(

@@ -7,7 +7,6 @@ for what.
 
 import logging
 from collections.abc import Callable, Hashable, Sequence
-from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ErrorCode
@@ -38,9 +37,6 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.timing.owners import closing_on_error, is_gone, outlive_peer
 from barnabas.timing.steps import Steps, next_iteration
-
-if TYPE_CHECKING:
-    from barnabas.fetch.verifier import FetchVerifier
 
 _log = logging.getLogger(__name__)
 
@@ -100,7 +96,7 @@ class FetchService:
 
     Args:
         call_soon: runs a function at the end of this event loop iteration.
-        select_replica, is_throttled, verifier: see `FetchReader`.
+        select_replica, is_throttled, verifies_all: see `FetchReader`.
         keeps_client: whether `select_replica` leaves a consumer with this broker, whatever it reads.
 
     Attributes:
@@ -115,7 +111,7 @@ class FetchService:
         call_soon: Callable[[Callable[[], None]], None],
         select_replica: SelectReplica | None = None,
         is_throttled: IsThrottled | None = None,
-        verifier: "FetchVerifier | None" = None,
+        verifies_all: bool = False,
         keeps_client: Callable[[ClientMetadata], bool] = lambda _: False,
     ) -> None:
         self._clock = clock
@@ -123,7 +119,7 @@ class FetchService:
         self._partitions = replicas.partitions
         self._purgatory = replicas.fetch_purgatory
         self._is_throttled = is_throttled
-        self.verifier = verifier
+        self.verifies_all = verifies_all
         self.keeps_client = keeps_client
         self.observer: Callable[[DelayedFetch, FetchReason], None] | None = None
         self.reader = FetchReader(
@@ -134,7 +130,7 @@ class FetchService:
             select_replica=select_replica,
             is_throttled=is_throttled,
             cold_tries_max=replicas.cold_lookups.tries_max,
-            verifier=verifier,
+            verifies_all=verifies_all,
         )
         self.selects_replicas = self.reader.selects_replicas
         self.quiet_changes = QuietChanges(call_soon, replicas.steps)

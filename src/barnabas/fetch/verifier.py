@@ -1,8 +1,11 @@
-"""`fetch.verify.crc`: checks the CRC and the offsets of every batch before it is served.
+"""Checks the CRC and the offsets of batches before they are served (F48).
+
+Bytes that came from the disk are checked once, and then sent like any others. With `fetch.verify.crc`, and in
+a damaged log, every slice is checked and gets a guard.
 
 The valid batches before a corrupt one are served. A fetch that starts at the corrupt batch gets
-CORRUPT_MESSAGE for that partition. Small cached slices are checked on the event loop. Others are checked on a
-worker thread like a cold read (F44): the fetch then reads again and finds the result in its ReadAttempt.
+CORRUPT_MESSAGE for that partition. A worker thread checks the slice like a cold read (F44): the fetch then
+reads again and finds the result in its ReadAttempt. Small cached slices for a guard are checked on the loop.
 """
 
 from __future__ import annotations
@@ -15,13 +18,16 @@ from typing import Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import FETCH_DAMAGE_REMEMBERED_MAX
-from barnabas.fetch.attempt import ReadAttempt
+from barnabas.fetch.attempt import CheckKey, ReadAttempt
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.partition import Partition
+from barnabas.replica.read_trace import ReadTrace
+from barnabas.storage.log import Log
+from barnabas.storage.remote_tier import REMOTE_SEGMENT
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice, ends_soundly
 from barnabas.system.cold_reads import ColdReadError
-from barnabas.system.region import FileSlice, LeasedFile
+from barnabas.system.region import FileSlice
 
 _log = logging.getLogger(__name__)
 
@@ -31,12 +37,19 @@ CHECKED_ON_LOOP_BYTES_MAX: Final = 128 * 1024
 CHECKED_AT_ONCE_BYTES_MAX: Final = 4 * 1024 * 1024
 """Limits a slice whose check cannot be deferred, because the fetch was parked or has no tries left."""
 
+CHECKED_AHEAD_SLICES: Final = 15
+CHECKED_AHEAD_BYTES_MAX: Final = 16 * 1024 * 1024
+"""Cached bytes after an unchecked slice are checked with it, so that the next fetches take the fast path.
+
+Two reads in Python and a handoff to a worker thread cost more than checking 1 MiB.
+"""
+
 ReadAgain = Callable[[], FetchPartitionResult]
 
 
 @dataclass(slots=True, kw_only=True)
 class VerifyStatistics:
-    """Counters of `fetch.verify.crc`.
+    """Counters of the checks before a fetch is answered.
 
     Attributes:
         checked_bytes: a slice counts each time it is checked.
@@ -52,13 +65,42 @@ class VerifyStatistics:
 
 
 class FetchVerifier:
-    """Checks the CRCs and offsets of batches before a fetch sends them. Used only on the event loop."""
+    """Checks the CRCs and offsets of batches before a fetch sends them. Used only on the event loop.
 
-    __slots__ = ("_reported", "statistics")
+    Args:
+        verifies_all: `fetch.verify.crc`.
+        has_workers: whether worker threads do cold reads.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = ("_has_workers", "_reported", "statistics", "verifies_all")
+
+    def __init__(self, *, verifies_all: bool, has_workers: bool = False) -> None:
+        self.verifies_all = verifies_all
+        self._has_workers = has_workers
         self.statistics = VerifyStatistics()
         self._reported: dict[tuple[str, int], None] = {}  # corrupt positions already logged
+
+    def is_due(
+        self, log: Log, request: FetchPartition, attempt: ReadAttempt, result: FetchPartitionResult
+    ) -> bool:
+        """Whether a result with records must go through `verified`.
+
+        Remote records were verified on download. If the fetch cannot wait for a worker thread any more,
+        `net/output.py` has one check the slice.
+        """
+        records, base_offset = result.records, result.offset_metadata.segment_base_offset
+        assert records is not None
+        if base_offset == REMOTE_SEGMENT:
+            return False
+        if self._guards(log):
+            return True
+        is_unchecked = records.is_unchecked
+        if base_offset > request.fetch_offset and (before := log.segments.floor(request.fetch_offset)):
+            is_unchecked |= before.unchecked.overlaps(before.size - 1, 1)  # see `_follows_corruption`
+        return is_unchecked and not (attempt.may_wait and self._has_workers)
+
+    def _guards(self, log: Log) -> bool:
+        return self.verifies_all or log.damage is not None
 
     def verified(
         self,
@@ -67,6 +109,8 @@ class FetchVerifier:
         attempt: ReadAttempt,
         result: FetchPartitionResult,
         read_again: ReadAgain,
+        *,
+        trace: ReadTrace | None = None,
     ) -> FetchPartitionResult:
         """Return a read's result cut down to its valid leading batches; CORRUPT_MESSAGE if there are none.
 
@@ -100,7 +144,7 @@ class FetchVerifier:
             again = read_again()
             if again.records is None:
                 return again
-            return self.verified(partition, request, attempt, again, read_again)
+            return self.verified(partition, request, attempt, again, read_again, trace=trace)
         corruption, at = checked.damage, (segment.base_offset, checked.good_end)
         if corruption is None and (
             checked.misled or self._follows_corruption(partition, segment, request, records)
@@ -111,9 +155,12 @@ class FetchVerifier:
             checked = CheckedSlice(
                 good_end=records.position, damage=corruption, misled=True, guard=checked.guard
             )
+        segment.unchecked.remove(records.position, checked.good_end)
         if corruption is not None:
             partition.log.report_damage(f"{records.path}: {corruption}", at=at)
             self._report(partition, records.path, checked.good_end, corruption)
+        if trace:
+            trace.checked = checked
         return self._cut(result, records, checked)
 
     def _checked(
@@ -124,17 +171,19 @@ class FetchVerifier:
         attempt: ReadAttempt,
         records: FileSlice,
     ) -> CheckedSlice:
-        key = (records.leased, records.position)
+        key = records.leased, records.position, partition.log.durability.cuts
+        is_guarded = self._guards(partition.log)
         known = None if attempt.checked is None else attempt.checked.get(key)
-        if known is not None:
+        if known is not None and (known.guard is not None or not is_guarded):
             return known
-        length = records.length
-        on_loop = attempt.may_wait or (
-            length <= CHECKED_ON_LOOP_BYTES_MAX and records.leased.file.is_cached(records.position, length)
-        )
-        if attempt.may_wait:
+        length, on_loop = records.length, attempt.may_wait
+        if on_loop:
             length = min(length, max(CHECKED_AT_ONCE_BYTES_MAX, _first_batch_bytes(records)))
-        to_check = _check_request(partition, segment, request, records, length)
+        elif not is_guarded:
+            length += _ahead_bytes(records)
+        elif length <= CHECKED_ON_LOOP_BYTES_MAX:
+            on_loop = records.leased.file.is_cached(records.position, length)
+        to_check = _check_request(partition.log, segment, request, records, length, is_guarded=is_guarded)
         self.statistics.checked_bytes += length
         if on_loop:
             return check_slice(records.leased.file, to_check)
@@ -186,12 +235,18 @@ class FetchVerifier:
 
 
 def _check_request(
-    partition: Partition, segment: LogSegment, request: FetchPartition, records: FileSlice, length: int
+    log: Log,
+    segment: LogSegment,
+    request: FetchPartition,
+    records: FileSlice,
+    length: int,
+    *,
+    is_guarded: bool,
 ) -> SliceToCheck:
-    log = partition.log
     higher = log.segments.higher(segment.base_offset)
     epochs = log.leader_epochs.entries
-    known = log.leader_epochs.epoch_for(segment.base_offset) if log.epochs_fit else -1
+    # An epoch is no part of a record, and a wrong epoch checkpoint must not stop the readers of a sound log.
+    known = log.leader_epochs.epoch_for(segment.base_offset) if log.epochs_fit and is_guarded else -1
     return SliceToCheck(
         position=records.position,
         length=length,
@@ -202,7 +257,16 @@ def _check_request(
         offset_limit=log.log_end_offset if higher is None else higher.base_offset,
         # Epochs cannot be checked if the epoch at the start of the segment is unknown.
         epochs=tuple([entry for entry in epochs if entry.epoch >= known]) if known >= 0 else (),
+        is_guarded=is_guarded,
     )
+
+
+def _ahead_bytes(records: FileSlice) -> int:
+    """Return how much to check after a slice. That never needs the disk, so a random read stays cheap."""
+    leased, end = records.leased, records.position + records.length
+    ahead = min(CHECKED_AHEAD_SLICES * records.length, CHECKED_AHEAD_BYTES_MAX, leased.unchecked.end - end)
+    is_worth = ahead > 0 and leased.unchecked.overlaps(end, 1)
+    return ahead if is_worth and leased.file.is_cached(records.position, records.length + ahead) else 0
 
 
 def _first_batch_bytes(records: FileSlice) -> int:
@@ -211,8 +275,6 @@ def _first_batch_bytes(records: FileSlice) -> int:
     return int.from_bytes(head[8:], "big") + 12
 
 
-def _check_for(
-    checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], to_check: SliceToCheck
-) -> None:
+def _check_for(checked: dict[CheckKey, CheckedSlice], key: CheckKey, to_check: SliceToCheck) -> None:
     """Verify a slice on a worker thread, and store the result in `checked` for the fetch's next read."""
     checked[key] = check_slice(key[0].file, to_check)

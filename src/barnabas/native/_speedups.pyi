@@ -182,6 +182,9 @@ class Extension(Protocol):
     def count_request(
         self, times: RequestTimes, received_us: int, parked_us: int, responded_us: int, sent_us: int, /
     ) -> None: ...
+    def pass_sound_batches(
+        self, fd: int, position: int, end: int, next_offset: int, limit: int, /
+    ) -> tuple[int, int]: ...
     def send_spans(
         self, socket: int, spans: list[Span], yields: bool, refills: bool = False, /
     ) -> tuple[int, bool]: ...

@@ -64,6 +64,13 @@ static PyObject *aborted_in(const Fetched *f) {
     return CALL(f->grant, "aborted", "OOL", f->segment, f->position, (long long)f->length);
 }
 
+/* Whether the slice has bytes from the disk that Python must verify first (F48). */
+static bool is_unchecked(const Fetched *f) {
+    PyObject *unchecked = SLOT(f->segment, unchecked);
+    return f->length && f->start < INT(unchecked, end) &&
+           !drop_is(CALL(unchecked, "overlaps", "LL", (long long)f->start, (long long)f->length), Py_False);
+}
+
 /* Cuts the slice from the fetch offset to the bound or the limit, whichever comes first (F20, F21). */
 static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bool is_first_batch, bool *is_partial) {
     int64_t offset = f->request->offset;
@@ -79,6 +86,7 @@ static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bo
     *is_partial = length > 0 && limit < found.size;
     f->start = found.position;
     f->length = length > 0 && !*is_partial ? length : 0;
+    if (is_unchecked(f)) return TEXT("unchecked");
     f->is_recent = found.is_recent;
     f->is_short_and_cut = f->length > found.size && f->length < end - found.position &&
                           f->length < FEW_BATCHES * found.size;

@@ -129,6 +129,7 @@ bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) 
         Py_END_ALLOW_THREADS
     }
     Py_DECREF(descriptor);
+    if (count != size) Py_XDECREF(CALL(SLOT(segment, _leased), "note_load", "L", (long long)position));
 #else
     (void)segment, (void)position, (void)into;
 #endif

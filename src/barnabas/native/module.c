@@ -5,6 +5,7 @@ static PyMethodDef functions[] = {
     {"walk_records", walk_records, METH_VARARGS, "See protocol/record_walk.py."},
     {"find_record", find_record, METH_VARARGS, "See protocol/record_walk.py."},
     {"may_have_key", may_have_key, METH_VARARGS, "See protocol/record_walk.py."},
+    {"pass_sound_batches", pass_sound_batches, METH_VARARGS, "See storage/verifier.py."},
     {"map_keys", map_keys, METH_VARARGS, "See storage/compaction/record_work.py."},
     {"move_keys", move_keys, METH_VARARGS, "See storage/compaction/record_work.py."},
     {"judge_records", judge_records, METH_VARARGS, "See storage/compaction/record_work.py."},

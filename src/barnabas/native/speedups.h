@@ -84,6 +84,7 @@ PyObject *map_keys(PyObject *module, PyObject *args);
 PyObject *move_keys(PyObject *module, PyObject *args);
 PyObject *judge_records(PyObject *module, PyObject *args);
 PyObject *keep_records(PyObject *module, PyObject *args);
+PyObject *pass_sound_batches(PyObject *module, PyObject *args);
 PyObject *send_spans(PyObject *module, PyObject *args);
 PyObject *read_nowait(PyObject *module, PyObject *args);
 PyObject *encode_fetch_response(PyObject *module, PyObject *args);

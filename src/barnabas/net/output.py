@@ -6,7 +6,9 @@ through the loop's staging buffer. What the socket does not accept of it is read
 than a buffer per connection. Under TLS all slices are copied, from the same size on a sender thread too
 (`copied_send`).
 
-A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44).
+A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44). If any of
+it was loaded after the fetch had found it checked, it is verified before more is sent. A response that has
+begun cannot report an error, so a corrupt batch closes the connection, and the next fetch finds it (F48).
 
 Every slice is released exactly once: when it is sent or copied, or by `discard`.
 """
@@ -16,7 +18,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from itertools import islice
+from itertools import islice, takewhile
 
 from barnabas.net.bulk_send import BulkSend
 from barnabas.net.contracts import Part, ThreadedSend, Transport
@@ -126,6 +128,8 @@ class OutputQueue:
 
     __slots__ = (
         "_bulk",
+        "_bulk_bytes",
+        "_checked_at",
         "_cold_reads",
         "_corked",
         "_counters",
@@ -180,6 +184,8 @@ class OutputQueue:
         self._run_sender = run_sender
         self._refills = has_small_buffer
         self._bulk: ThreadedSend | None = None  # given to a sender thread, and not yet counted
+        self._bulk_bytes = 0  # what it sends unless something stops it
+        self._checked_at = -1  # `UncheckedBytes.loads` when the first part, a slice, was verified here
         self.is_sending = False
         self._reading: FileSlice | None = None  # being read from disk
         self._read_error: OSError | None = None
@@ -251,6 +257,8 @@ class OutputQueue:
                 if bulk.sent_bytes < THREAD_BYTES_MIN:
                     self._run_sender = None  # threads gain nothing for a slow or far peer
                 return Progress.BLOCKED
+            if bulk.sent_bytes < self._bulk_bytes and isinstance(head := self._parts[0], FileSlice):
+                head.leased.note_load(head.position + self._offset)  # the thread has missed the page cache
         if self._transport.zero_copy:
             return self._send_from_loop(share_bytes)
         if not self._parts:
@@ -274,6 +282,9 @@ class OutputQueue:
             try:
                 if part.__class__ is not FileSlice:
                     wanted, sent = self._send_heap(share_bytes)
+                elif self._needs_check(part):
+                    self._check(part)
+                    return Progress.READING
                 elif part.length >= self._zero_copy_min_bytes:
                     wanted, sent = self._send_file(part, share_bytes)
                 else:
@@ -300,7 +311,7 @@ class OutputQueue:
             return False
         if self._read_error is not None or self._warm_end > self._offset:
             return False  # the outcome of a cold read comes first
-        parts = list(islice(self._parts, _GATHER_PARTS_MAX))
+        parts = list(takewhile(self._may_send, islice(self._parts, _GATHER_PARTS_MAX)))
         minimum = self._zero_copy_min_bytes if self._transport.zero_copy else 0
         large = [
             part.length
@@ -322,6 +333,7 @@ class OutputQueue:
             self._bulk = CopiedSend(
                 self._transport, parts, self._offset, THREAD_TURN_BYTES, len(self._staging), yields=is_shared
             )
+        self._bulk_bytes = min(sum(map(len, parts)) - self._offset, THREAD_TURN_BYTES)
         self.is_sending = True
         self._run_sender(self._bulk.run, self._bulk_done)
         return True
@@ -470,6 +482,31 @@ class OutputQueue:
         self._warm_end = offset + length
         self._cold_reads.read(part.leased, part.position + offset, length, self._on_slice_loaded)
 
+    def _may_send(self, part: Part) -> bool:
+        return part.__class__ is not FileSlice or not self._needs_check(part)
+
+    def _needs_check(self, part: FileSlice) -> bool:
+        if self._cold_reads is None or not part.is_unchecked:
+            return False
+        return part is not self._parts[0] or self._checked_at != part.leased.unchecked.loads
+
+    def _check(self, part: FileSlice) -> None:
+        """Have a worker thread verify the first part. It begins with a batch, so all of it is read."""
+        leased, error = part.leased, self._read_error
+        assert self._cold_reads is not None
+        assert leased.batches is not None
+        if error is not None:
+            raise SliceError(part, error) from error
+        self._reading = part
+        work = leased.batches.recheck(leased.file, part.position, part.length)
+        self._cold_reads.check(leased, part.position, part.length, work, self._on_slice_checked)
+
+    def _on_slice_checked(self, error: OSError | None) -> None:
+        if self._reading is not None and error is None:
+            self._checked_at = self._reading.leased.unchecked.loads
+            self._warm_end = min(self._offset + COLD_PIECE_BYTES, self._reading.length)
+        self._on_slice_loaded(error)
+
     def _on_slice_loaded(self, error: OSError | None) -> None:
         if self._reading is None:
             return
@@ -499,7 +536,7 @@ class OutputQueue:
             offset -= length
             if part.__class__ is FileSlice:
                 part.release()
-                self._warm_end = 0
+                self._warm_end, self._checked_at = 0, -1
             else:
                 self.heap_bytes -= length
         self._offset = offset
@@ -510,7 +547,7 @@ def copy_head(
 ) -> tuple[list[Buffer], list[FileSlice], int]:
     """Read the slices among the leading parts into `staging`, so that one call can send them all.
 
-    Stops before a part that does not fit, a slice for sendfile, or one that is not in the page cache.
+    Stops before a part that does not fit, a slice for sendfile, or one that is not cached or not checked.
 
     Returns:
         The bytes of each leading part, the slices among them (not released), and the size of those slices.
@@ -525,7 +562,8 @@ def copy_head(
         if part.__class__ is FileSlice:
             length = part.length
             end = start + length
-            if end > room or length >= zero_copy_min_bytes:
+            is_unchecked = part.leased.unchecked.end and cold_reads is not None and part.is_unchecked
+            if end > room or length >= zero_copy_min_bytes or is_unchecked:
                 break
             piece = staging[start:end]
             try:
@@ -539,6 +577,7 @@ def copy_head(
                 raise SliceError(part, error) from error
             if got != length:
                 if got is None:
+                    part.leased.note_load(part.position)
                     break
                 raise _cut(part, got)
             pieces.append(piece)

@@ -72,6 +72,7 @@ class Decline(StrEnum):
     SIZE = "size"
     STORAGE = "storage"
     TRANSACTION = "transaction"
+    UNCHECKED = "unchecked"
 
 
 class Grant:

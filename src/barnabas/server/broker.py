@@ -521,7 +521,7 @@ class Broker:
                 if cluster and cluster.replication
                 else None,
                 select_replica=cluster.select_replica if cluster else None,
-                verifier=configs.fetch_verifier(settings),
+                verifies_all=settings.boolean("fetch.verify.crc"),
                 keeps_client=partial(is_in_rack, self._controller.image, settings.node_id),
             ),
             link_limits=LinkLimits(

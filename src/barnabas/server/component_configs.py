@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from barnabas.config.broker_checks import connections_per_ip
 from barnabas.config.listeners import ListenerAddress
@@ -20,9 +20,6 @@ from barnabas.net.listener_config import (
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.system import descriptors, sockets
-
-if TYPE_CHECKING:
-    from barnabas.fetch.verifier import FetchVerifier
 
 _CONTROLLER_PORT: Final = 9093
 _SMALL_SEND_BUFFER_BYTES: Final = 1024 * 1024
@@ -118,14 +115,6 @@ def connection_limits(settings: Settings) -> ConnectionLimits:
         * max(1, settings.integer("quota.window.num") - 1)
         * settings.integer("quota.window.size.seconds"),
     )
-
-
-def fetch_verifier(settings: Settings) -> FetchVerifier | None:
-    if not settings.boolean("fetch.verify.crc"):
-        return None
-    from barnabas.fetch.verifier import FetchVerifier  # noqa: PLC0415 - most brokers need none
-
-    return FetchVerifier()
 
 
 def log_manager_config(settings: Settings) -> LogManagerConfig:

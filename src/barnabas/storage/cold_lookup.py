@@ -38,7 +38,17 @@ def try_read_at(
     """
     data = leased.file.try_read_at(position, length)
     if data is None:
+        leased.note_load(position)
         raise ColdReadError(leased, position, max(length, min(scan_bytes, end - position)))
+    return data
+
+
+def read_at(leased: LeasedFile, position: int, length: int) -> Buffer:
+    """Read bytes of a file for a lookup that may wait for the disk, and note if it has to (F48)."""
+    data = leased.file.try_read_at(position, length)
+    if data is None:
+        leased.note_load(position)
+        return leased.file.read_at(position, length)
     return data
 
 
@@ -105,4 +115,5 @@ def require_indexes(disk: Disk, index_path: str, time_index_path: str, leased: L
         file.close()
     position = int.from_bytes(entry, "big")
     if 0 < position <= size - HEADER_BYTES and not leased.file.is_cached(position, HEADER_BYTES):
+        leased.note_load(position)
         raise ColdReadError(leased, position, HEADER_BYTES)

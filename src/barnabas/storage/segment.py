@@ -9,7 +9,7 @@ find its batch. A slice leases the file, so a response in flight survives whatev
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -23,8 +23,11 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction, Trans
 from barnabas.storage.read_trace import SegmentLookup
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_files import rename_to_deleted, sync_files
-from barnabas.system.disk import Buffer, Disk, open_descriptor
+from barnabas.storage.slice_check import require_sound
+from barnabas.storage.verifier import NO_LIMIT
+from barnabas.system.disk import Buffer, Disk, DiskFile, open_descriptor
 from barnabas.system.region import FileSlice, LeasedFile
+from barnabas.system.unchecked import UncheckedBytes
 
 LOG_SUFFIX = ".log"
 INDEX_SUFFIX = ".index"
@@ -56,6 +59,7 @@ class LogSegment:
         first_timestamp: the first batch's max timestamp, from which segment.ms counts. None until read.
         index_grew: entries may have been added since the indexes were last found to have room.
         indexes_rebuilt: they were rebuilt from the batches, so a failed lookup is not their fault.
+        unchecked: the bytes that a fetch must verify (F48). Closing the file does not change them.
     """
 
     __slots__ = (
@@ -83,6 +87,7 @@ class LogSegment:
         "jitter_ms",
         "sealed",
         "size",
+        "unchecked",
     )
 
     def __init__(
@@ -101,6 +106,7 @@ class LogSegment:
         self.directory = directory
         self.base_offset = base_offset
         self.size = 0
+        self.unchecked = UncheckedBytes()
         self.created_ms = created_ms
         self.index_interval_bytes = index_interval_bytes
         self.jitter_ms = jitter_ms
@@ -128,7 +134,7 @@ class LogSegment:
         file = self._disk.open(self.path(LOG_SUFFIX), create=True)
         if file.size():
             file.truncate(0)
-        self._leased = LeasedFile(file)
+        self._leased = LeasedFile(file, self)
         self._cache.opened(self)
         self.reset_indexes()
         self.write_indexes(even_if_empty=True)
@@ -167,6 +173,7 @@ class LogSegment:
             self.abandon()  # or the rename would try to reopen a suspended file
         self._disk.rename(copy_path, path)
         self.abandon()
+        self.distrust()
         for index in (self._offset_index, self._time_index, self._transaction_index):
             if index is not None:
                 index.mark_unwritten()  # its file may be removed too
@@ -178,7 +185,7 @@ class LogSegment:
     def leased(self) -> LeasedFile:
         """The open log file. Use it at once, because opening another segment may close it."""
         if self._leased is None:
-            self._leased = LeasedFile(self._disk.open(self.path(LOG_SUFFIX)))
+            self._leased = LeasedFile(self._disk.open(self.path(LOG_SUFFIX)), self)
             self._cache.opened(self)
         else:
             self._cache.used(self)
@@ -264,7 +271,9 @@ class LogSegment:
 
     def _reader(self, may_wait: bool) -> ReadAt:
         leased = self.leased
-        return leased.file.read_at if may_wait else partial(cold_lookup.try_read_at, leased, self.size)
+        if may_wait:
+            return partial(cold_lookup.read_at, leased)
+        return partial(cold_lookup.try_read_at, leased, self.size)
 
     def _load_indexes(self) -> None:
         """Load the offset and time indexes, or rebuild them if they are missing or inconsistent."""
@@ -362,6 +371,11 @@ class LogSegment:
         self._cache.closed(self)
         self.close_file()
         self.directory = directory
+        self.distrust()
+
+    def distrust(self) -> None:
+        """Have fetches verify all batches so far, because the file is from an earlier run or is a copy."""
+        self.unchecked.add(0, self.size)
 
     def _forget_recent(self) -> None:
         self._recent_floor = _NOTHING_RECENT  # the last offset before the cached batches
@@ -543,6 +557,14 @@ class LogSegment:
         """Return a file slice of `length` bytes from `position`; the caller releases it."""
         return FileSlice(self.leased, position, length)
 
+    def recheck(self, file: DiskFile, position: int, length: int) -> Callable[[], None]:
+        """See `BatchFile`. No lookup has read the header of a recent batch, but its offsets are known."""
+        offsets, at = range(self.base_offset, NO_LIMIT), bisect_left(self._recent_positions, position)
+        if position in self._recent_positions[at : at + 1]:
+            before = self._recent_offsets[at - 1] if at else self._recent_floor
+            offsets = range(before + 1, self._recent_offsets[-1] + 1)
+        return partial(require_sound, file, self.size, position, length, offsets)
+
     # Indexes on disk, flushing, closing ----------------------------------------------------------
 
     def finish_indexes(self) -> None:
@@ -582,6 +604,7 @@ class LogSegment:
         """Truncate the log file at `position`, where the batch of `offset` starts, and the indexes too."""
         indexes = self.offset_index, self.time_index, self.transaction_index
         self.leased.file.truncate(position)
+        self.unchecked.remove(position, self.size)
         self.size = position
         for index in indexes:
             index.truncate_to(offset)

@@ -51,6 +51,7 @@ class SegmentFactory:
         """Return the segment for an existing file, which is opened on first use."""
         segment = self._make(base_offset, config)
         segment.size = self.disk.size(segment.path(LOG_SUFFIX))
+        segment.distrust()
         return segment
 
     def new(self, base_offset: int, config: LogConfig) -> LogSegment:

@@ -1,9 +1,11 @@
-"""Verifies a slice before a fetch serves it (`fetch.verify.crc`).
+"""Verifies a slice before a fetch serves it.
 
 The slice is read again when it is sent, because buffering it for slow consumers would take too much memory.
-`SliceGuard` keeps a checksum per 64 KiB and compares it then.
+With `fetch.verify.crc` and in a damaged log, `SliceGuard` keeps a checksum per 64 KiB and compares it then.
+Otherwise the page cache is trusted to keep what was verified (F48).
 """
 
+import errno
 from array import array
 from collections import deque
 from collections.abc import Sequence
@@ -31,6 +33,7 @@ class SliceToCheck:
         walk_from: the position of an earlier batch, or `position` if there is none.
         offset_limit: the segment's exclusive end offset.
         epochs: the leader epochs from that of `fetch_offset` on; empty if unknown.
+        is_guarded: whether the result needs a guard. If not, a cut last batch is verified too.
     """
 
     position: int
@@ -41,6 +44,7 @@ class SliceToCheck:
     fetch_offset: int
     offset_limit: int
     epochs: Sequence[EpochEntry] = ()
+    is_guarded: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,13 +55,13 @@ class CheckedSlice:
         good_end: the position after the last batch that may be served.
         damage: describes the corruption at `good_end`, or None.
         misled: the index was wrong, and a batch before the slice contains the fetch offset.
-        guard: checksums of the slice's pieces.
+        guard: checksums of the slice's pieces, if they were asked for.
     """
 
     good_end: int
     damage: str | None
     misled: bool
-    guard: SliceGuard
+    guard: SliceGuard | None
 
 
 class _GuardedReads:
@@ -97,8 +101,8 @@ def check_slice(file: DiskFile, wanted: SliceToCheck) -> CheckedSlice:
     due = wanted.base_offset if before is None else before.last_offset + 1
     reads = _GuardedReads(file, start)
     verifier = reads.verifier = Verifier(
-        reads.read, wanted.segment_size, position=start, next_offset=due, limit=wanted.offset_limit,
-        epochs=wanted.epochs, piece_bytes=_READ_BYTES,
+        reads.read if wanted.is_guarded else file.read_at, wanted.segment_size, position=start,
+        next_offset=due, limit=wanted.offset_limit, epochs=wanted.epochs, piece_bytes=_READ_BYTES,
     )  # fmt: skip
     damage = None
     if before is not None and due <= wanted.fetch_offset:
@@ -108,7 +112,10 @@ def check_slice(file: DiskFile, wanted: SliceToCheck) -> CheckedSlice:
         if is_skipped and not is_sound(file.read_at, before.position, start):
             damage = f"the CRC of the batch at byte {before.position}, before the slice, is wrong"
     if damage is None:
-        deque(verifier.batches(start + wanted.length), maxlen=0)
+        if wanted.is_guarded:
+            deque(verifier.batches(start + wanted.length), maxlen=0)
+        else:
+            verifier.pass_over(file, start + wanted.length)
         if verifier.flaw is not None:
             damage = f"{verifier.flaw.what} at byte {verifier.position}"
         elif verifier.position == start:
@@ -118,8 +125,23 @@ def check_slice(file: DiskFile, wanted: SliceToCheck) -> CheckedSlice:
         good_end=verifier.position,
         damage=damage,
         misled=before is not None and due > wanted.fetch_offset,
-        guard=SliceGuard(crc32c, reads.checksums, verifier.position - start),
+        guard=SliceGuard(crc32c, reads.checksums, verifier.position - start) if wanted.is_guarded else None,
     )
+
+
+def require_sound(file: DiskFile, size: int, position: int, length: int, offsets: range) -> None:
+    """Verify a slice that is being sent, whose batches have some of `offsets`. Runs on any thread.
+
+    Raises:
+        OSError: an I/O error, or EBADMSG for a corrupt batch.
+    """
+    verifier = Verifier(
+        file.read_at, size, position=position, next_offset=offsets.start, limit=offsets.stop,
+        piece_bytes=_READ_BYTES,
+    )  # fmt: skip
+    verifier.pass_over(file, position + length)
+    if verifier.flaw is not None:
+        raise OSError(errno.EBADMSG, f"{verifier.flaw.what} at byte {verifier.position}", file.path)
 
 
 def _last_head(file: DiskFile, start: int, end: int) -> BatchHead | None:

@@ -8,10 +8,12 @@ verifier need not know whether a log is compacted: the batch after the gap is bl
 one. A base offset that moved within a real gap is undetectable.
 """
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
 from typing import NamedTuple
 
+from barnabas.native import extension
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import (
     ATTRIBUTES_POSITION,
@@ -23,7 +25,7 @@ from barnabas.protocol.record_batch import (
 )
 from barnabas.storage.batch_scan import BatchHead, parse_head
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
-from barnabas.system.disk import Buffer
+from barnabas.system.disk import Buffer, DiskFile, open_descriptor
 
 Read = Callable[[int, int], Buffer]
 """Returns the bytes at (position, length); fewer only at the end of the file. It may reuse its buffer."""
@@ -152,6 +154,19 @@ class Verifier:
             yield position, header, batch
             position += size
             at += size
+
+    def pass_over(self, file: DiskFile, end: int) -> None:
+        """Walk past the sound batches that begin before `end`, in the file that `read` reads. Raises OSError.
+
+        The C extension takes the batches about which there is no doubt, at the speed of a copy.
+        """
+        if extension is not None and not self.epochs and (held := open_descriptor(file)):
+            self.position, self.next_offset = extension.pass_sound_batches(
+                held.fd, self.position, min(end, self.size), self.next_offset, self.limit
+            )
+        deque(self.batches(end), maxlen=0)
+        if self.flaw is None and self.position < end:
+            next(self.batches(), None)
 
     def _stop(self, fault: Fault, what: str) -> None:
         self.flaw = Flaw(what, self.next_offset, fault=fault)

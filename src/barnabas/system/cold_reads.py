@@ -192,12 +192,18 @@ class ColdReads:
 
         Never calls `ready` before it returns. The file is held open meanwhile.
         """
+        leased.note_load(position)
         self._wait_for(leased, position, length, ready)
-        stream = self._find_stream(leased, position, length)
-        if stream is None:
-            self._add_stream(leased, position + length)
-        else:
-            self._read_ahead(leased, stream, position + length)
+        self._follow(leased, position, length)
+
+    def check(self, leased: LeasedFile, position: int, length: int, work: Work, ready: Ready) -> None:
+        """Like `read`, for `work` that verifies the range. That loads whatever part is not cached."""
+        is_cold = _is_cold(leased, position, length)
+        self._wait_for(leased, position, length, ready, work)
+        if is_cold:
+            self.misses += 1
+            leased.note_load(position)
+            self._follow(leased, position, length)
 
     def read_all(self, cold: ColdReadError, ready: Callable[[], None]) -> None:
         """Load a ColdReadError's ranges and release its leases; call `ready` when all have loaded or failed.
@@ -215,7 +221,10 @@ class ColdReads:
 
         assert ranges, "nothing to wait for"
         for leased, position, length, work in ranges:
-            self._wait_for(leased, position, length, on_range_loaded, work)
+            if work is None:
+                self._wait_for(leased, position, length, on_range_loaded)
+            else:
+                self.check(leased, position, length, work, on_range_loaded)
         cold.release()
 
     def close(self) -> None:
@@ -289,6 +298,14 @@ class ColdReads:
 
     # Streams
 
+    def _follow(self, leased: LeasedFile, position: int, length: int) -> None:
+        """Record a range that missed the cache, and read ahead if it continues a sequential read."""
+        stream = self._find_stream(leased, position, length)
+        if stream is None:
+            self._add_stream(leased, position + length)
+        else:
+            self._read_ahead(leased, stream, position + length)
+
     def _read_ahead(self, leased: LeasedFile, stream: _Stream, read_end: int) -> None:
         """Record a sequential reader's position; read ahead again once half the last read-ahead is used."""
         stream.read_end = read_end
@@ -303,6 +320,8 @@ class ColdReads:
             return
         stream.step = min(max(2 * stream.step, AHEAD_BYTES_MIN), self._ahead_bytes_max)
         ticket = _PendingRead(leased, stream.ahead_end, stream.step)
+        if leased.batches is not None and _is_cold(leased, ticket.position, ticket.length):
+            leased.note_load(ticket.position)
         stream.ahead_end += stream.step
         stream.is_ahead = True
         self._ahead_now += 1
@@ -331,6 +350,13 @@ class ColdReads:
             streams.remove(stream)
             if not streams:
                 del self._streams[leased]
+
+
+def _is_cold(leased: LeasedFile, position: int, length: int) -> bool:
+    try:
+        return not leased.file.is_cached(position, length)
+    except OSError:  # the read reports it
+        return True
 
 
 class _PendingRead:

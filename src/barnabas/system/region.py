@@ -7,12 +7,26 @@ open until the last response that needs it is sent or dropped (F22).
 
 import errno
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from barnabas.system.disk import Buffer, DiskFile, OsFile
+from barnabas.system.unchecked import UncheckedBytes
 
 GUARD_PIECE_BYTES: Final = 64 * 1024
 """The bytes that each checksum of a `SliceGuard` covers."""
+
+
+_NOTHING_UNCHECKED: Final = UncheckedBytes()
+
+
+class BatchFile(Protocol):
+    """The owner of a file of record batches, which are verified when they come from the disk (F48)."""
+
+    size: int
+    unchecked: UncheckedBytes
+
+    def recheck(self, file: DiskFile, position: int, length: int) -> Callable[[], None]:
+        """Return work for any thread that raises OSError unless the batches of a slice are sound."""
 
 
 class LeasedFile:
@@ -20,12 +34,16 @@ class LeasedFile:
 
     Attributes:
         is_plain: it is an OsFile, so the C extension may use the file's descriptor instead of its methods.
+        batches: None for a file without record batches, and once the file is closed.
+        unchecked: what must be verified before it is sent.
     """
 
-    __slots__ = ("_holders", "file", "is_plain")
+    __slots__ = ("_holders", "batches", "file", "is_plain", "unchecked")
 
-    def __init__(self, file: DiskFile) -> None:
+    def __init__(self, file: DiskFile, batches: BatchFile | None = None) -> None:
         self.file = file
+        self.batches = batches
+        self.unchecked = _NOTHING_UNCHECKED if batches is None else batches.unchecked
         self.is_plain = type(file) is OsFile
         self._holders = 1  # the owner
 
@@ -38,7 +56,13 @@ class LeasedFile:
         assert self._holders > 0, f"released too often: {self.file.path}"
         self._holders -= 1
         if self._holders == 0:
+            self.batches = None  # it may refer to this object
             self.file.close()
+
+    def note_load(self, position: int) -> None:
+        """Call on the event loop when a read misses the page cache. Even a nonblocking one starts a load."""
+        if self.batches is not None:
+            self.unchecked.add_load(self.file, position, self.batches.size)
 
     @property
     def holders(self) -> int:
@@ -97,6 +121,12 @@ class FileSlice:
     def path(self) -> str:
         """The file's path when it was opened; it may have been renamed or unlinked since."""
         return self.leased.file.path
+
+    @property
+    def is_unchecked(self) -> bool:
+        """Whether it has bytes from the disk that are not verified, and no guard that would notice."""
+        unchecked = self.leased.unchecked
+        return unchecked.overlaps(self.position, self.length) and self.guard is None
 
     def fileno(self) -> int:
         return self.leased.file.fileno()

@@ -60,7 +60,7 @@ def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batch
     monkeypatch.setattr(FetchReader, "read", counted)
     answers = broker.fetch(ask(30), isolation=FetchIsolation.TXN_COMMITTED)
     broker.run_workers()
-    assert tries == [0, 1, 2], "the index files, the batch headers, and then all of it"
+    assert tries == [0, 1, 2, 3], "the index files, the batch headers, the check (F48), and then all of it"
     answers[0].release()
 
 

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from barnabas.admin_socket.explain.partition import FetchExplanation, explain_fetch
-from barnabas.fetch.verifier import FetchVerifier
 from barnabas.replica.fetch import (
     FetchIsolation,
     FetchParams,
@@ -296,7 +295,7 @@ def test_f26_a_throttled_follower_is_explained_as_parked_by_the_throttle() -> No
 
 
 def test_a_slice_that_the_crc_check_shortened_says_so_and_so_does_the_refusal_afterwards() -> None:
-    broker = Broker(verifier=FetchVerifier())
+    broker = Broker(verifies_all=True)
     for _ in range(5):
         broker.append()
     broker.partition().log.segments.active.leased.file.write_at(3 * BATCH_BYTES - 2, [b"Z"])

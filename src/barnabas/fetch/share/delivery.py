@@ -184,7 +184,7 @@ class Delivery:
         if not self._may_read(Resource.TOPIC, request.topic):
             raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
         params, config = self._params, self._config
-        if self._fetches.verifier is not None or config.isolation_level == "read_committed":
+        if self._fetches.verifies_all or config.isolation_level == "read_committed":
             request.max_bytes = min(request.max_bytes, _CHECKED_BYTES_MAX)
         (result,), _, _ = self._fetches.reader.read(
             params, (request,), attempt=self._attempt, is_first=True, records_bytes=used_bytes

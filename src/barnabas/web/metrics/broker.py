@@ -363,9 +363,7 @@ def _cold_reads(cold: Mapping[str, int] | None) -> Iterator[Metric]:
     yield single("barnabas_cold_read_wait_seconds", cold["wait_us"] / 1e6)
 
 
-def _fetch_verification(stats: Mapping[str, int] | None) -> Iterator[Metric]:
-    if stats is None:
-        return  # fetch.verify.crc=false
+def _fetch_verification(stats: Mapping[str, int]) -> Iterator[Metric]:
     for name, field in (
         ("bytes", "checked_bytes"),
         ("helper_bytes", "on_helper_bytes"),

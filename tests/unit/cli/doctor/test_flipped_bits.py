@@ -114,7 +114,7 @@ def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
     Args:
         end: where to stop; a flipped base offset can make the log end offset arbitrary.
     """
-    verifier = FetchVerifier()
+    verifier = FetchVerifier(verifies_all=True)
     partition: Any = SimpleNamespace(log=log)
     got: Records = {}
     offset = log.log_start_offset
