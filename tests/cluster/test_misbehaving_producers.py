@@ -1,6 +1,6 @@
 """Producers that reuse, skip and overlap sequences and epochs get success only for records that are stored.
 
-The exception is a batch that Apache Kafka takes for a retry too; `History` knows which those are.
+Apache Kafka takes some of their batches for retries; `History` knows which those are.
 """
 
 import random
@@ -148,13 +148,14 @@ def _finish(waiting, producer, one, response):
 def test_success_means_that_those_records_are_stored_across_restarts_and_leader_changes(seed):
     history = simulate(seed)
     assert len(history.acknowledged) > 100
-    assert history.mistaken, "no batch reused the sequences of one of the last five"
+    assert history.as_retries - history.acknowledged, "no batch reused the sequences of one of the last five"
+    assert not history.mistaken
 
 
 @pytest.mark.slow
 @pytest.mark.interop
 @pytest.mark.timeout(600)
-def test_apache_kafka_responds_alike_and_drops_exactly_the_records_that_the_checker_excuses(
+def test_apache_kafka_responds_alike_except_that_it_drops_the_records_that_the_checker_excuses(
     tmp_path,
 ):
     def play(kind):
@@ -172,9 +173,16 @@ def test_apache_kafka_responds_alike_and_drops_exactly_the_records_that_the_chec
                     results.append((one, *(getattr(requests.result(response), name) for name in names)))
             logs = {name: [leader.log_bytes(*name)] for name in CHECKED[:PARTITIONS]}
         history.check(logs, None)
-        assert len(history.mistaken) > 10
-        assert history.as_retries <= history.acknowledged
-        return results
+        return history, results
 
     now_ms, names = time.time_ns() // 1_000_000, ("error_code", "base_offset")
-    assert play(BARNABAS) == play(KAFKA)
+    (ours, our_results), (theirs, their_results) = play(BARNABAS), play(KAFKA)
+    assert not ours.mistaken
+    assert len(theirs.mistaken) > 10
+    assert theirs.as_retries <= theirs.acknowledged
+    assert our_results == [
+        (one, E.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
+        if (one.partition, offset, one.values[0]) in theirs.mistaken
+        else (one, code, offset)
+        for one, code, offset in their_results
+    ]

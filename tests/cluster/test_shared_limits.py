@@ -129,7 +129,7 @@ def test_librdkafka_stores_a_duplicate_when_a_gap_makes_it_bump_its_epoch(tmp_pa
         history.check(logs, None)
 
 
-def test_sarama_loses_only_batches_with_the_sequences_of_one_of_its_last_five(tmp_path, kind):
+def test_only_apache_kafka_loses_the_batches_of_sarama_that_reuse_the_sequences_of_its_last_five(tmp_path, kind):
     """After a failed send it resets its sequences, but queued records keep theirs under the new epoch."""
     with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
         configs = {"min_insync_replicas": "2", "message_timestamp_type": "LogAppendTime"}
@@ -150,6 +150,7 @@ def test_sarama_loses_only_batches_with_the_sequences_of_one_of_its_last_five(tm
         history.check({name: [cluster.leader(*name).log_bytes(*name)] for name in CHECKED[:PARTITIONS]}, None)
     print(f"{kind}: {len(history.mistaken)} of {len(history.acknowledged)} acknowledged records are missing")
     assert sarama.errors, "no send failed"
+    assert kind == KAFKA or not history.mistaken
 
 
 def test_internal_topic_replicas_that_roll_at_different_offsets_differ_only_by_compaction(tmp_path, kind):

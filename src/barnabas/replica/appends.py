@@ -7,6 +7,7 @@ the ISR. The waits are separate so that a slow disk does not use up the time mea
 
 import logging
 from collections.abc import Callable, Hashable, Sequence
+from functools import partial
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
@@ -29,6 +30,7 @@ from barnabas.replica.produce import (
     BuiltBatch,
 )
 from barnabas.replica.refused_batches import RefusedBatches
+from barnabas.replica.retry_check import Repeated, RetryCheck
 from barnabas.storage.batch_validation import RecordsRejectedError
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state.states import AppendOrigin
@@ -53,8 +55,8 @@ class Appends:
     """
 
     __slots__ = (
-        "_clock", "_grants", "_partitions", "_produces", "_throttle", "_wake", "may_be_fenced", "note_writer",
-        "refused_batches",
+        "_clock", "_grants", "_partitions", "_produces", "_retry_check", "_throttle", "_wake",
+        "may_be_fenced", "note_writer", "refused_batches",
     )  # fmt: skip
 
     def __init__(
@@ -64,7 +66,10 @@ class Appends:
         clock: Clock,
         wake: Callable[[Partition, bool], None],
         grants: Grants,
+        *,
+        retry_check: RetryCheck,
     ) -> None:
+        self._retry_check = retry_check
         self._grants = grants
         self._partitions = partitions
         self._produces = produces
@@ -101,6 +106,7 @@ class Appends:
             return
         results: list[AppendPartitionResult] = []
         appended: list[Undecided] = []
+        repeated: list[Repeated] = []
         by_name = self._partitions.by_name
         now_ms = self._clock.wall_ms()
         is_closed = not getattr(owner, "is_open", True)  # faster than `is_gone`
@@ -142,6 +148,10 @@ class Appends:
             )
             results.append(result)
             appended.append((result, partition, result.last_offset + 1))
+            if info.duplicate and request.records is not None:
+                repeated.append(Repeated(partition, request.records, result))
+        if repeated:
+            respond = partial(self._retry_check.check_and_respond, repeated, respond)
         if appended:
             self.respond_when_durable(acks, timeout_ms, appended, results, respond, owner)
         else:

@@ -32,6 +32,7 @@ from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions, LogStore
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import INTERNAL_TOPICS, AppendOutcome, AppendPartitionResult, AppendReason
+from barnabas.replica.retry_check import RetryCheck
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -105,7 +106,14 @@ class ReplicaManager:
         self.grants = Grants(
             image, self.partitions.by_name, tuple(one.watched for one in purgatories), cold_reads, clock
         )
-        self.appends = Appends(self.partitions, self._produces, clock, self._wake, self.grants)
+        self.appends = Appends(
+            self.partitions,
+            self._produces,
+            clock,
+            self._wake,
+            self.grants,
+            retry_check=RetryCheck(steps, self.cold_lookups),
+        )
         self.append = self.appends.append
         self.fetch_reasons: Counter[FetchReason] = Counter()
         self.replication_bytes_out = 0
