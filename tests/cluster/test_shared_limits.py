@@ -129,7 +129,7 @@ def test_librdkafka_stores_a_duplicate_when_a_gap_makes_it_bump_its_epoch(tmp_pa
         history.check(logs, None)
 
 
-def test_only_apache_kafka_loses_the_batches_of_sarama_that_reuse_the_sequences_of_its_last_five(tmp_path, kind):
+def test_only_apache_kafka_loses_batches_of_sarama_with_the_sequences_of_its_last_five(tmp_path, kind):
     """After a failed send it resets its sequences, but queued records keep theirs under the new epoch."""
     with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
         configs = {"min_insync_replicas": "2", "message_timestamp_type": "LogAppendTime"}

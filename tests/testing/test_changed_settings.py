@@ -5,7 +5,7 @@ from confluent_kafka import Producer
 
 from barnabas.client import configs
 from barnabas.metadata.image import ConfigResourceType
-from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.testing import KafkaBroker, KafkaCluster, StartupError
 from barnabas.testing.control import Control
 from harness.waiting import wait_until
 
@@ -85,7 +85,12 @@ def test_a_setting_that_stays_hidden_gets_a_warning(broker):
         broker.restart(config={"log.retention.hours": 1})
     assert effective(broker, "log.retention.ms") == ["5000"]
     with pytest.warns(UserWarning, match=r"min\.insync\.replicas has no effect"):
-        KafkaCluster(2, broker_config={2: {MIN_ISR: 2}}).start().close()
+        KafkaCluster(2, config={MIN_ISR: 2}, broker_config={2: {MIN_ISR: 1}}).start().close()
+
+
+def test_a_broker_whose_higher_min_insync_replicas_would_be_hidden_does_not_start():
+    with pytest.raises(StartupError, match=r"stored min\.insync\.replicas=1"):
+        KafkaCluster(2, broker_config={2: {MIN_ISR: 2}}).start()
 
 
 def test_the_test_server_applies_a_hidden_setting_for_the_other_languages():

@@ -14,11 +14,18 @@ from typing import Final
 
 from barnabas.base.uuids import uuid_text
 from barnabas.cluster.last_run import ClockLead, MetadataPosition, read_last_run
+from barnabas.controller.config_changes import MIN_INSYNC_REPLICAS
 from barnabas.controller.directory_changes import directory_of
 from barnabas.controller.partition_changes import all_partitions
 from barnabas.metadata.features import DURABLE_BATCHES
 from barnabas.metadata.formatting import LogDirs
-from barnabas.metadata.image import DIRECTORY_LOST, BrokerRegistration, MetadataImage, PartitionImage
+from barnabas.metadata.image import (
+    DIRECTORY_LOST,
+    BrokerRegistration,
+    ConfigResourceType,
+    MetadataImage,
+    PartitionImage,
+)
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.letter_case import as_in_metadata
 from barnabas.storage.loading.directory_check import partitions_in
@@ -75,6 +82,17 @@ class Admission:
     def _taken_names(self) -> set[str]:
         """The lower-case names of the logs in directories that ignore case. No other log ever had them."""
         return {str(key).lower() for key, one in self._logs.items() if one.ignores_case}
+
+    def lower_min_isr(self, own: int) -> int | None:
+        """Return the cluster's `min.insync.replicas` if it would silently replace a new broker's higher one.
+
+        A broker that has logs or is registered may always return: the cluster already runs with that value,
+        and keeping a replica out would only leave fewer copies.
+        """
+        stored = self._image.config(ConfigResourceType.BROKER, "").get(MIN_INSYNC_REPLICAS, "").strip()
+        if not stored.isdecimal() or int(stored) >= own or self._registration is not None or self._logs:
+            return None
+        return int(stored)
 
     # Controllers that were reset or restored
 

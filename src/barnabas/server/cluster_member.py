@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.timeline import CHECK_INTERVAL_MS, LEAD_MS_MIN, Timeline
+from barnabas.client.address import address_text
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
 from barnabas.cluster.isr_source import ClusterIsrSource
@@ -164,6 +165,7 @@ class ClusterMember:
         observer.start(plan.log_dirs.cluster_id if is_formatted else self._settings.cluster_id)
         self._run_until(lambda: observer.is_caught_up and observer.voters.is_checked)
         directories.check(plan, observer.image)
+        self._require_min_isr(admission)
         has_all_records = self._admit(admission)
         epochs = {clean_marker_epoch(directory) for directory in logs.directories}
         before = observer.image.brokers.get(node.node_id)
@@ -218,6 +220,19 @@ class ClusterMember:
             self._write_last_run()
         else:
             self._reactor.call_later(CHECK_INTERVAL_MS, partial(self._await_correction, right_step_ms))
+
+    def _require_min_isr(self, admission: Admission) -> None:
+        own = self._settings.integer("min.insync.replicas")
+        if (stored := admission.lower_min_isr(own)) is not None:
+            controller = address_text(*controller_addresses(self._settings)[0])
+            raise MetadataError(
+                f"this broker has min.insync.replicas={own}, but the controller has stored "
+                f"min.insync.replicas={stored} for all brokers, which takes precedence. acks=all would "
+                "succeed with fewer copies than this broker asks for. Raise the cluster's value with "
+                f"`kafka-configs.sh --bootstrap-controller {controller} --alter --entity-type brokers "
+                f"--entity-default --add-config min.insync.replicas={own}`, "
+                f"or set min.insync.replicas={stored} on this broker to accept it"
+            )
 
     def _admit(self, admission: Admission) -> bool:
         """Raise if joining may lose data, unless accepted (R22); return whether all replicas are intact."""
