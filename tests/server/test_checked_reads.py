@@ -6,14 +6,20 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.native import extension
 from barnabas.net.local_client import ask, socket_path
+from barnabas.net.output import BULK_TURN_BYTES, COPY_ALL, OutputCounters, OutputQueue, Progress
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.system.disk import OsDisk
+from barnabas.system.page_cache import PageCache
+from barnabas.system.region import FileSlice
+from barnabas.system.worker import run_inline
+from barnabas.tiered.chunks import CachedChunk
 from harness.batches import build_batch
 from harness.certificates import Certificates
 from harness.threaded_broker import ThreadedBroker
@@ -229,3 +235,21 @@ def test_f48_explain_fetch_shows_the_check(served: Served) -> None:
 
     assert "came from the disk" in step()["text"]
     assert "none is needed" in step()["text"]
+
+
+def test_f48_a_miss_of_a_tls_sender_thread_counts_even_if_the_socket_then_blocks(tmp_path: Path) -> None:
+    def block(_: object) -> int:
+        raise BlockingIOError
+
+    content = build_batch([FILLER * 40])
+    with closing(CachedChunk(content, str(tmp_path), PageCache())) as chunk:
+        records, transport = FileSlice(chunk.leased, 0, len(content)), Mock(zero_copy=False, send=block)
+        queue = OutputQueue(
+            transport, staging=memoryview(bytearray(65536)), zero_copy_min_bytes=COPY_ALL,
+            counters=OutputCounters(), cold_reads=None, resume=None, run_sender=run_inline,
+        )  # fmt: skip
+        queue.extend([b"header", records])
+        with patch.object(FileSlice, "try_read_into", return_value=None):
+            assert [queue.send(BULK_TURN_BYTES) for _ in range(2)] == [Progress.SENDING, Progress.BLOCKED]
+        assert records.is_unchecked
+        queue.discard()

@@ -45,6 +45,7 @@ class CopiedSend:
         self.sent_bytes = 0
         self.is_blocked = False
         self.error: OSError | None = None
+        self.missed: tuple[FileSlice, int] | None = None
 
     def run(self) -> None:
         with self._lock:
@@ -82,7 +83,7 @@ class CopiedSend:
         for part in self._parts:
             length = len(part)
             while offset < length and (
-                count := _copy(part, offset, buffer[filled : filled + length - offset])
+                count := self._copy(part, offset, buffer[filled : filled + length - offset])
             ):
                 offset, filled = offset + count, filled + count
                 if filled == len(buffer):
@@ -94,15 +95,17 @@ class CopiedSend:
         if filled:
             yield buffer[:filled]
 
-
-def _copy(part: Part, offset: int, into: memoryview) -> int:
-    """Return how many bytes could be copied without waiting or verifying."""
-    if not isinstance(part, FileSlice):
-        into[:] = memoryview(part)[offset : offset + len(into)]
-        return len(into)
-    if not part.leased.is_plain or part.guard is not None:
-        return 0
-    try:
-        return part.try_read_into(offset, into) or 0
-    except OSError:
-        return 0
+    def _copy(self, part: Part, offset: int, into: memoryview) -> int:
+        """Return how many bytes could be copied without waiting or verifying."""
+        if not isinstance(part, FileSlice):
+            into[:] = memoryview(part)[offset : offset + len(into)]
+            return len(into)
+        if not part.leased.is_plain or part.guard is not None:
+            return 0
+        try:
+            count = part.try_read_into(offset, into)
+        except OSError:
+            return 0
+        if count is None:
+            self.missed = part, part.position + offset
+        return count or 0

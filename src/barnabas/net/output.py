@@ -128,7 +128,6 @@ class OutputQueue:
 
     __slots__ = (
         "_bulk",
-        "_bulk_bytes",
         "_checked_at",
         "_cold_reads",
         "_corked",
@@ -184,7 +183,6 @@ class OutputQueue:
         self._run_sender = run_sender
         self._refills = has_small_buffer
         self._bulk: ThreadedSend | None = None  # given to a sender thread, and not yet counted
-        self._bulk_bytes = 0  # what it sends unless something stops it
         self._checked_at = -1  # `UncheckedBytes.loads` when the first part, a slice, was verified here
         self.is_sending = False
         self._reading: FileSlice | None = None  # being read from disk
@@ -257,8 +255,6 @@ class OutputQueue:
                 if bulk.sent_bytes < THREAD_BYTES_MIN:
                     self._run_sender = None  # threads gain nothing for a slow or far peer
                 return Progress.BLOCKED
-            if bulk.sent_bytes < self._bulk_bytes and isinstance(head := self._parts[0], FileSlice):
-                head.leased.note_load(head.position + self._offset)  # the thread has missed the page cache
         if self._transport.zero_copy:
             return self._send_from_loop(share_bytes)
         if not self._parts:
@@ -333,7 +329,6 @@ class OutputQueue:
             self._bulk = CopiedSend(
                 self._transport, parts, self._offset, THREAD_TURN_BYTES, len(self._staging), yields=is_shared
             )
-        self._bulk_bytes = min(sum(map(len, parts)) - self._offset, THREAD_TURN_BYTES)
         self.is_sending = True
         self._run_sender(self._bulk.run, self._bulk_done)
         return True
@@ -349,6 +344,9 @@ class OutputQueue:
         if bulk is None:
             return 0
         bulk.cancel()
+        if bulk.missed is not None:
+            part, position = bulk.missed
+            part.leased.note_load(position)
         self._count_and_advance(bulk.sent_bytes, is_copied=bulk.is_copied)
         return bulk.sent_bytes
 
