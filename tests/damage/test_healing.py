@@ -414,10 +414,20 @@ def test_r26_two_damaged_replicas_pass_the_partition_to_the_intact_one_and_stay_
 
 def test_r26_no_partition_is_handed_to_a_replica_that_would_serve_the_same_corruption():
     with compacted() as stage:
+        assert stage.result(2, requests.fetch(stage.topic_id, 0, 0)).records  # it trusts them from now on
         corrupt(stage, 2, 3, at=70)
         unprovable(stage, 1)
         stage.run_for(5000)
         assert stage.state.leader == 1
+
+
+def test_f48_a_follower_checks_what_it_serves_and_repairs_itself_from_another_replica():
+    with compacted() as stage:
+        sound = stage.log_bytes(2, TOPIC)
+        corrupt(stage, 2, 3, at=70)
+        assert stage.result(2, requests.fetch(stage.topic_id, 0, 3)).error_code == E.CORRUPT_MESSAGE
+        stage.run_until(lambda: stage.log_bytes(2, TOPIC) == sound, every_ms=200)
+        assert stage.result(2, requests.fetch(stage.topic_id, 0, 3)).records
 
 
 @pytest.mark.extended

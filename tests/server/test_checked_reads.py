@@ -69,6 +69,7 @@ class Served:
                 has_reconnected = True
                 continue
             error = fetched.error_code
+            assert error or fetched.records, f"the log ends at {offset} without an error"
             for at, header in iter_batches(fetched.records, allow_partial_tail=True):
                 content += bytes(fetched.records[at : at + header.size_bytes])
                 offset = header.next_offset

@@ -187,7 +187,7 @@ def test_f22_finding_a_slice_reads_only_batch_headers() -> None:
 class _Spy:
     def __init__(self, file: object, read_at: object) -> None:
         self._file = file
-        self.read_at = read_at
+        self.read_at = self.try_read_at = read_at
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._file, name)
