@@ -289,6 +289,16 @@ def warm_up(port: int, topic: str, tls: ssl.SSLContext | None = None) -> None:
         client.create_topic(topic)
 
 
+def read_once(port: int, topic_id: bytes, tls: ssl.SSLContext | None = None) -> None:
+    """Fetch a whole topic, because the first read after a restart also verifies it (F48)."""
+    with FetchClient(port, "e3-first", tls) as client:
+        client.timed_fetch(_whole_topic(topic_id))
+
+
+def _whole_topic(topic_id: bytes) -> messages.FetchRequest:
+    return fetch_request(topic_id, max_wait_ms=0, max_bytes=54 * MIB, partition_max_bytes=54 * MIB)
+
+
 def large_read(
     port: int,
     topic_id: bytes,
@@ -306,7 +316,7 @@ def large_read(
     """
     protocol = "plaintext" if tls is None else "TLS"
     pid, sent_bytes = side.pid, side.sent_bytes
-    request = fetch_request(topic_id, max_wait_ms=0, max_bytes=54 * MIB, partition_max_bytes=54 * MIB)
+    request = _whole_topic(topic_id)
     with FetchClient(port, f"e3-{protocol}", tls) as client:
         sent, before = sent_bytes(), read_counters(pid)
         response = client.timed_fetch(request)

@@ -20,10 +20,12 @@ class ReadAttempt:
 
     Attributes:
         deferrals_left: how often the read may still raise ColdReadError. Its caller counts that down.
+        partitions: how many the current read has.
         checked: the results of this fetch's CRC checks on worker threads, which a truncation outdates.
     """
 
     deferrals_left: int = 0
+    partitions: int = 1
     checked: dict[CheckKey, CheckedSlice] | None = None
 
     @property

@@ -135,6 +135,7 @@ class FetchReader:
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
         attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
+        attempt.partitions = len(requests)
         may_wait, by_name, verifier = attempt.may_wait, self._partitions.by_name, self.verifier
         try:
             for request in requests:

@@ -37,11 +37,13 @@ CHECKED_ON_LOOP_BYTES_MAX: Final = 128 * 1024
 CHECKED_AT_ONCE_BYTES_MAX: Final = 4 * 1024 * 1024
 """Limits a slice whose check cannot be deferred, because the fetch was parked or has no tries left."""
 
-CHECKED_AHEAD_SLICES: Final = 15
-CHECKED_AHEAD_BYTES_MAX: Final = 16 * 1024 * 1024
+CHECKED_AHEAD_SLICES: Final = 64
+CHECKED_AHEAD_BYTES_MAX: Final = 64 * 1024 * 1024
+CHECKED_AHEAD_SHARE_MIN: Final = 8 * 1024 * 1024
 """Cached bytes after an unchecked slice are checked with it, so that the next fetches take the fast path.
 
-Two reads in Python and a handoff to a worker thread cost more than checking 1 MiB.
+Two reads in Python and a handoff to a worker thread cost as much as checking 10 MiB. The partitions of a
+fetch share the limit, which takes about 10 ms to check.
 """
 
 ReadAgain = Callable[[], FetchPartitionResult]
@@ -180,7 +182,7 @@ class FetchVerifier:
         if on_loop:
             length = min(length, max(CHECKED_AT_ONCE_BYTES_MAX, _first_batch_bytes(records)))
         elif not is_guarded:
-            length += _ahead_bytes(records)
+            length += _ahead_bytes(records, attempt.partitions)
         elif length <= CHECKED_ON_LOOP_BYTES_MAX:
             on_loop = records.leased.file.is_cached(records.position, length)
         to_check = _check_request(partition.log, segment, request, records, length, is_guarded=is_guarded)
@@ -261,12 +263,14 @@ def _check_request(
     )
 
 
-def _ahead_bytes(records: FileSlice) -> int:
+def _ahead_bytes(records: FileSlice, partitions: int) -> int:
     """Return how much to check after a slice. That never needs the disk, so a random read stays cheap."""
     leased, end = records.leased, records.position + records.length
-    ahead = min(CHECKED_AHEAD_SLICES * records.length, CHECKED_AHEAD_BYTES_MAX, leased.unchecked.end - end)
-    is_worth = ahead > 0 and leased.unchecked.overlaps(end, 1)
-    return ahead if is_worth and leased.file.is_cached(records.position, records.length + ahead) else 0
+    share = max(CHECKED_AHEAD_BYTES_MAX // partitions, CHECKED_AHEAD_SHARE_MIN)
+    ahead = min(CHECKED_AHEAD_SLICES * records.length, share, leased.unchecked.length_from(end))
+    while ahead and not leased.file.is_cached(end, ahead):
+        ahead = ahead // 2 if ahead > records.length else 0
+    return ahead
 
 
 def _first_batch_bytes(records: FileSlice) -> int:

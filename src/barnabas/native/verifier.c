@@ -40,7 +40,7 @@ typedef struct {
 #include <unistd.h>
 
 /* A piece stays in the CPU's cache between the read and the CRC. */
-enum { PIECE_BYTES = 128 * 1024, LANE_BYTES = 512 };
+enum { PIECE_BYTES = 256 * 1024, LANE_BYTES = 512 };
 enum { KEPT_BYTES_MAX = 64 }; /* less than a header is kept of the previous piece */
 enum { LENGTH_AT = 8, MAGIC_AT = 16, LAST_DELTA_AT = 23 };
 

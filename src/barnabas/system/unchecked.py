@@ -39,6 +39,11 @@ class UncheckedBytes:
         at = bisect_right(self._bounds, position)
         return at % 2 == 1 or self._bounds[at] < position + length
 
+    def length_from(self, position: int) -> int:
+        """Return how many bytes from `position` on are unchecked without interruption."""
+        at = bisect_right(self._bounds, position)
+        return self._bounds[at] - position if at % 2 else 0
+
     def add(self, start: int, end: int) -> None:
         self._set(start, end, is_unchecked=True)
 

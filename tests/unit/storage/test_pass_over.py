@@ -28,7 +28,7 @@ def segment(source: random.Random, sizes: list[int], *, has_gaps: bool) -> tuple
 def test_f48_a_flipped_bit_stops_both_walks_at_the_same_batch(tmp_path: Path, has_gaps: bool) -> None:
     source, path = random.Random(7), tmp_path / "0.log"
     sizes = [source.choice((0, 7, 100, 1500, 5000)) for _ in range(40)]
-    content, positions, limit = segment(source, [*sizes[:20], 140_000, *sizes[20:]], has_gaps=has_gaps)
+    content, positions, limit = segment(source, [*sizes[:20], 270_000, *sizes[20:]], has_gaps=has_gaps)
     path.write_bytes(content)
     places = [at + byte for at in (*positions[:2], *positions[19:22], positions[-1]) for byte in range(62)]
     stops = set()

@@ -25,6 +25,7 @@ def test_f48_the_ranges_behave_like_a_set_of_positions() -> None:
         assert members(unchecked, 45) == model
         position, length = source.randrange(-1, 45), source.randrange(1, 9)
         assert unchecked.overlaps(position, length) == bool(model & set(range(position, position + length)))
+        assert position + unchecked.length_from(position) == min(set(range(position, 46)) - model)
 
 
 def test_f48_too_many_ranges_cost_a_second_check_and_never_skip_one() -> None:
