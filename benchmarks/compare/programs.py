@@ -235,7 +235,9 @@ PROGRAMS = {
         method="One client reads a partition of 256 MiB in fetches of 1 MiB over loopback, twice after each"
         " of nine restarts. The log is in the page cache, and only the first read verifies it. Records have"
         " 100 bytes. The figures are medians of the CPU time of all the broker's threads, with the range of"
-        " the ratio in brackets. The last column also includes loading the log from the disk.",
+        " the ratio in brackets. The last column also includes loading the log from the disk. Without the C"
+        " extension, and on Windows, Python verifies each batch, which costs several times more for batches"
+        " of one record.",
     ),
     "scrub": Program(
         title="Scrub",
