@@ -2,25 +2,37 @@
  * storage/verifier.py goes on from where this stops, and does all the work on a CPU without a CRC instruction. */
 #include "fast_path.h"
 
+/* Assembly, because compilers disagree on how to enable the intrinsics for a single function. */
 #if defined(__x86_64__) && !defined(_WIN32)
 #include <cpuid.h>
-#include <nmmintrin.h>
-#define WITH_CRC __attribute__((target("sse4.2")))
-#define CRC_WORD(crc, word) _mm_crc32_u64(crc, word)
-#define CRC_BYTE(crc, byte) _mm_crc32_u8((uint32_t)(crc), byte)
+#define KNOWS_CRC_INSTRUCTION
+
+INLINE uint64_t crc_word(uint64_t crc, uint64_t word) {
+    __asm__("crc32q %1, %0" : "+r"(crc) : "r"(word));
+    return crc;
+}
+
+INLINE uint64_t crc_byte(uint64_t crc, uint8_t byte) {
+    __asm__("crc32b %1, %k0" : "+r"(crc) : "r"(byte));
+    return crc;
+}
 
 static bool has_crc_instruction(void) {
     unsigned int eax, ebx, ecx, edx;
     return __get_cpuid(1, &eax, &ebx, &ecx, &edx) && ecx & bit_SSE4_2;
 }
 #elif defined(__aarch64__) && (defined(__linux__) || defined(__APPLE__))
-#define WITH_CRC
-#define CRC_STEP(instruction, crc, value) __extension__({ \
-    uint32_t result = (uint32_t)(crc); \
-    __asm__(".arch_extension crc\n" instruction : "+r"(result) : "r"(value)); \
-    result; })
-#define CRC_WORD(crc, word) CRC_STEP("crc32cx %w0, %w0, %x1", crc, (uint64_t)(word))
-#define CRC_BYTE(crc, byte) CRC_STEP("crc32cb %w0, %w0, %w1", crc, (uint32_t)(byte))
+#define KNOWS_CRC_INSTRUCTION
+
+INLINE uint64_t crc_word(uint64_t crc, uint64_t word) {
+    __asm__(".arch_extension crc\n crc32cx %w0, %w0, %x1" : "+r"(crc) : "r"(word));
+    return crc;
+}
+
+INLINE uint64_t crc_byte(uint64_t crc, uint8_t byte) {
+    __asm__(".arch_extension crc\n crc32cb %w0, %w0, %w1" : "+r"(crc) : "r"(byte));
+    return crc;
+}
 
 #ifdef __linux__
 #include <sys/auxv.h>
@@ -35,7 +47,7 @@ typedef struct {
     long long position, next_offset;
 } Place;
 
-#ifdef WITH_CRC
+#ifdef KNOWS_CRC_INSTRUCTION
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -47,11 +59,11 @@ enum { LENGTH_AT = 8, MAGIC_AT = 16, LAST_DELTA_AT = 23 };
 /* For each byte of a CRC, what LANE_BYTES zeros make of it. Written once, with the GIL. */
 static uint32_t after_lane[4][256];
 
-WITH_CRC static void fill_after_lane(void) {
+static void fill_after_lane(void) {
     for (int byte = 0; byte < 4; byte++)
         for (uint32_t value = 0; value < 256; value++) {
             uint64_t crc = value << 8 * byte;
-            for (int at = 0; at < LANE_BYTES; at += 8) crc = CRC_WORD(crc, 0);
+            for (int at = 0; at < LANE_BYTES; at += 8) crc = crc_word(crc, 0);
             after_lane[byte][value] = (uint32_t)crc;
         }
 }
@@ -68,18 +80,18 @@ INLINE uint64_t word_at(const uint8_t *at) {
 }
 
 /* The instruction takes three cycles, so three lanes run at once. A CRC is linear, which lets them be joined. */
-WITH_CRC INLINE uint64_t extend_crc(uint64_t crc, const uint8_t *at, int64_t size) {
+INLINE uint64_t extend_crc(uint64_t crc, const uint8_t *at, int64_t size) {
     for (; size >= 3 * LANE_BYTES; at += 3 * LANE_BYTES, size -= 3 * LANE_BYTES) {
         uint64_t second = 0, third = 0;
         for (int i = 0; i < LANE_BYTES; i += 8) {
-            crc = CRC_WORD(crc, word_at(at + i));
-            second = CRC_WORD(second, word_at(at + LANE_BYTES + i));
-            third = CRC_WORD(third, word_at(at + 2 * LANE_BYTES + i));
+            crc = crc_word(crc, word_at(at + i));
+            second = crc_word(second, word_at(at + LANE_BYTES + i));
+            third = crc_word(third, word_at(at + 2 * LANE_BYTES + i));
         }
         crc = skip_lane(skip_lane(crc) ^ second) ^ third;
     }
-    for (; size >= 8; at += 8, size -= 8) crc = CRC_WORD(crc, word_at(at));
-    for (; size > 0; at++, size--) crc = CRC_BYTE(crc, *at);
+    for (; size >= 8; at += 8, size -= 8) crc = crc_word(crc, word_at(at));
+    for (; size > 0; at++, size--) crc = crc_byte(crc, *at);
     return crc;
 }
 
@@ -110,7 +122,7 @@ INLINE int64_t field_at(const uint8_t *header, int position, int bytes) {
 }
 
 /* A batch after a gap in the offsets counts only once the next header shows that the two do not overlap. */
-WITH_CRC static Place walk(Pieces *p, Place sound, int64_t limit) {
+static Place walk(Pieces *p, Place sound, int64_t limit) {
     Place next = sound;
     while (true) {
         while (p->in.end - p->in.at < BATCH_HEADER_BYTES)
@@ -157,7 +169,7 @@ PyObject *pass_sound_batches(PyObject *Py_UNUSED(module), PyObject *args) {
     long long end, limit;
     Place place;
     if (!PyArg_ParseTuple(args, "iLLLL", &fd, &place.position, &end, &place.next_offset, &limit)) return NULL;
-#ifdef WITH_CRC
+#ifdef KNOWS_CRC_INSTRUCTION
     if (place.position >= 0 && place.position < end && place.next_offset >= 0 && limit >= 0)
         place = pass_over(fd, place, end, limit);
 #endif
