@@ -230,7 +230,6 @@ PROGRAMS = {
         title="First read after a restart",
         module="benchmarks.first_read",
         syncs=UNSYNCED,
-        runs_on_request=True,
         quick_options="--rounds 1 --mib 8",
         method="One client reads a partition of 256 MiB in fetches of 1 MiB over loopback, twice after each"
         " of nine restarts. The log is in the page cache, and only the first read verifies it. Records have"
