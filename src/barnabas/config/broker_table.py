@@ -769,7 +769,7 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("fetch.mode", STRING, "auto", LOW, "in auto,heap,zero_copy", "own listener", APPLIED,
      "How records are sent: `zero_copy` with sendfile, `heap` through a buffer, or `auto` by size."),
     ("fetch.verify.crc", BOOLEAN, "false", LOW, "", "own", APPLIED,
-     "Whether fetches verify batch CRCs and return CORRUPT_MESSAGE on a mismatch. Implies fetch.mode=heap."),
+     "Whether every fetch verifies its batches, not only those from the disk. Implies fetch.mode=heap."),
     ("fetch.link.limit.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
      "Whether a client that keeps abandoning slow Fetch responses gets smaller ones."),
     ("socket.dual.stack.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
