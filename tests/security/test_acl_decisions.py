@@ -17,7 +17,7 @@ def access(*rules):
     for number, acl in enumerate(acl_request(*rules).creations):
         names = "resource_type", "resource_name", "principal", "host", "operation", "permission_type"
         fields = {name: getattr(acl, name) for name in names} | {"pattern_type": acl.resource_pattern_type}
-        image.security.replay(m.AccessControlEntryRecord(id=number.to_bytes(16), **fields))
+        image.security.replay(m.AccessControlEntryRecord(id=number.to_bytes(16), **fields), set())
     return Authorizer(image, ManualClock()).access("User:u", "127.0.0.1")
 
 

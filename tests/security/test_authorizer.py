@@ -17,7 +17,7 @@ HOSTS = [*CLIENTS[:5], "*", "10.0.0.9/24", "10.0.0.0/8", "0.0.0.0/0", "::/0", "0
 
 def add(image, number, host, permission=Permission.ALLOW):
     acl = Acl(Resource.TOPIC, "*", Pattern.LITERAL, "User:u", host, Operation.READ, permission)
-    image.security.replay(m.AccessControlEntryRecord(id=number.to_bytes(16), **acl._asdict()))
+    image.security.replay(m.AccessControlEntryRecord(id=number.to_bytes(16), **acl._asdict()), set())
 
 
 def matches(host, client):

@@ -77,7 +77,7 @@ def test_a_quota_change_leaves_the_values_that_a_snapshot_is_encoding_as_they_we
     security, copies = Node().start().image.security, []
     entity = [messages.ClientQuotaRecordEntityData(entity_type="user", entity_name="ann")]
     for key, remove in ("a", False), ("b", False), ("a", True), ("c", True), ("b", True):
-        security.replay(messages.ClientQuotaRecord(entity=entity, key=key, value=1, remove=remove))
+        security.replay(messages.ClientQuotaRecord(entity=entity, key=key, value=1, remove=remove), set())
         copies.append([*security.quotas.values()])
     assert copies == [[{"a": 1}], [{"a": 1, "b": 1}], [{"b": 1}], [{"b": 1}], []]
 
