@@ -32,6 +32,7 @@ from barnabas.replica.produce import (
 )
 from barnabas.replica.refused_batches import RefusedBatches
 from barnabas.replica.retry_check import Repeated, RetryCheck
+from barnabas.replica.unanswered import UnansweredAppends
 from barnabas.storage.batch_validation import RecordsRejectedError
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state.states import AppendOrigin
@@ -53,11 +54,12 @@ class Appends:
         may_be_fenced: whether other brokers may have become leaders and stored batches that are missing here.
         note_writer: see `GroupCommit.note_writer`.
         refused_batches: whoever refuses a client's batch without calling `append` notes it here.
+        unanswered: the appends with acks=0 that wait for a sync.
     """
 
     __slots__ = (
         "_clock", "_grants", "_partitions", "_produces", "_retry_check", "_throttle", "_wake",
-        "may_be_fenced", "note_writer", "refused_batches",
+        "may_be_fenced", "note_writer", "refused_batches", "unanswered",
     )  # fmt: skip
 
     def __init__(
@@ -78,6 +80,7 @@ class Appends:
         self._wake = wake
         self._throttle = LogThrottle(clock.monotonic_ms)
         self.refused_batches = RefusedBatches(partitions)
+        self.unanswered = UnansweredAppends(self._await_sync)
         self.may_be_fenced: Callable[[], bool] = lambda: False
         self.note_writer: Callable[[list[Log], Hashable, bool], None] = lambda *_: None
 
@@ -227,12 +230,25 @@ class Appends:
                     waiting.append(entry)
                 else:
                     result.error_code = decided
-        if is_held:
+        if is_held and not acks and owner is not None:
+            self.unanswered.add(owner, waiting, partial(self._complete, waiting[0][0], results, respond))
+        elif is_held:
             self.respond_when_synced(acks, timeout_ms, waiting, results, respond, owner)
         elif waiting:
             self._respond_when_replicated(timeout_ms, waiting, results, respond, owner)
         else:
             respond(AppendOutcome(results, _APPENDED))
+
+    @staticmethod
+    def _complete(
+        result: AppendPartitionResult,
+        results: list[AppendPartitionResult],
+        respond: Callable[[AppendOutcome], None],
+        code: ErrorCode,
+    ) -> None:
+        """Complete a request with acks=0. One of its results stands for all syncs that it has waited for."""
+        result.error_code = code
+        respond(AppendOutcome(results, AppendReason.SYNCED))
 
     def respond_when_synced(  # noqa: PLR0917 - the arguments of `append`
         self,
@@ -244,8 +260,7 @@ class Appends:
         owner: Hashable | None,
     ) -> None:
         """Respond once the `waiting` partitions are synced and, with acks=all, replicated."""
-        partitions = [entry[1] for entry in waiting]
-        epochs = [partition.leader_epoch for partition in partitions] if acks == -1 else ()
+        epochs = [entry[1].leader_epoch for entry in waiting] if acks == -1 else ()
 
         def synced(parked_us: int) -> None:
             unreplicated = []
@@ -264,6 +279,12 @@ class Appends:
             else:
                 respond(AppendOutcome(results, AppendReason.SYNCED, parked_us, self._clock.monotonic_us()))
 
+        self._await_sync(waiting, synced, owner)
+
+    def _await_sync(
+        self, waiting: list[Undecided], synced: Callable[[int], None], owner: Hashable | None
+    ) -> None:
+        partitions = [entry[1] for entry in waiting]
         is_blocked = getattr(owner, "requests_in_flight", 0) == IDEMPOTENT_REQUESTS_MAX
         self.note_writer([partition.log for partition in partitions], owner, is_blocked)
         self._produces.try_complete_else_watch(DelayedSync(waiting, synced, self._clock), partitions, owner)

@@ -225,6 +225,7 @@ class ReplicaManager:
     def connection_gone(self, owner: Hashable) -> int:
         """Cancel a closed connection's delayed operations (F31), and return how many there were."""
         self.appends.refused_batches.connection_gone(owner)
+        self.appends.unanswered.connection_gone(owner)
         return (
             self.fetch_purgatory.cancel_owner(owner)
             + self.cold_lookups.cancel_owner(owner)

@@ -63,6 +63,27 @@ def test_r6_acks_all_fails_if_a_leader_epoch_is_skipped_during_the_sync(
     assert code(outcomes) is error
 
 
+@pytest.mark.parametrize("error", [None, EIO])
+def test_p1_only_a_connections_newest_request_with_acks_0_waits_for_all_its_syncs(
+    error: OSError | None,
+) -> None:
+    broker = FlushedBroker(2)
+    *earlier, newest = [broker.append(number, acks=0, owner="client") for number in (0, 1, *[0] * 30)]
+    assert {code(outcomes) for outcomes in earlier} == {ErrorCode.NONE}
+    assert broker.append(acks=0, owner="other") == newest == []
+    broker.syncs.end()
+    broker.settle()
+    assert newest == []
+    if error is not None:
+        broker.partition().log.directory.failed(error, "syncing")
+    broker.end_syncs()
+    if error is None:
+        assert code(newest) is ErrorCode.NONE
+        assert shown(broker) == 32 * BATCH_BYTES
+    else:
+        assert code(newest) is ErrorCode.KAFKA_STORAGE_ERROR
+
+
 def test_p1_acks_0_completes_when_its_records_are_visible() -> None:
     broker = FlushedBroker()
     outcomes = broker.append(acks=0)
