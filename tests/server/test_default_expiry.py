@@ -152,6 +152,15 @@ def test_a_long_downtime_holds_expiry_for_an_hour_that_restarts_neither_end_nor_
         assert broker.start_offset("orders") == 1
 
 
+def test_a_backfill_during_the_hold_survives_a_restart(used):
+    with booted(used, 10 * DAY_MS) as broker:
+        backfill(broker, "copied")
+        os.utime(segment_of(used, "copied"), (broker.clock.wall_ms() / 1000,) * 2)
+    with booted(used, 10 * DAY_MS + 5 * MINUTE_MS) as broker:
+        broker.check_everything()
+        assert broker.start_offset("copied") == 0
+
+
 def test_the_hold_ends_in_a_broker_that_keeps_running(used):
     with booted(used, YEAR_MS) as broker:
         assert all(has_everything(broker) for _ in range(5))

@@ -75,8 +75,10 @@ class RetentionRules:
         """Whether a segment with expired timestamps stays, because it was written within the retention.
 
         An mtime far in the future is from a wrong clock. It would block the deletion of all later segments.
+        The wall clock tells that, because during a hold a write of the last run has a negative age.
         """
-        return config.retention_counts_writes and abs(self.age_ms(modified_ms)) <= config.retention_ms
+        distance_ms = max(self.age_ms(modified_ms), modified_ms - self.now_ms)
+        return config.retention_counts_writes and distance_ms <= config.retention_ms
 
 
 def delete_expired(
