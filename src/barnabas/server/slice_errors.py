@@ -4,10 +4,13 @@ The consumer's connection is already closed. sendfile reports socket errors and 
 codes, so a worker thread reads the range again. If that succeeds, the disk is fine and the consumer gets its
 records after reconnecting. If it fails, the directory goes offline, and requests parked on its partitions
 fail with KAFKA_STORAGE_ERROR (KAFKA-16304). Apache Kafka 4.4 treats every such error as a network error.
+
+A batch that failed its check during the send (F48) reads without an error too, but is corrupt.
 """
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable, Iterable
 
@@ -44,7 +47,13 @@ class SliceErrors:
         def done(error: OSError | None) -> None:
             self._in_flight.discard(key)
             leased.release()
-            if error is None:
+            if error is None and cause.errno == errno.EBADMSG:
+                _log.warning(
+                    "%s is corrupt, so a response was cut off: %s; the next fetch starts the repair",
+                    key[0],
+                    cause.strerror,
+                )
+            elif error is None:
                 _log.warning(
                     "%s is readable, although sending from it failed: %s; if this recurs, check the disk",
                     key[0],

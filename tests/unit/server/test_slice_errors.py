@@ -49,6 +49,15 @@ def test_f43_a_readable_range_leaves_the_directory_online() -> None:
     assert scene.leased.holders == 1
 
 
+def test_f48_a_corrupt_batch_is_not_called_readable(caplog: pytest.LogCaptureFixture) -> None:
+    scene = SliceHarness()
+    scene.errors.failed(scene.slice, OSError(errno.EBADMSG, "a batch with a wrong checksum at byte 10"))
+    scene.work()
+    assert scene.directory.online
+    assert "is readable" not in caplog.text
+    assert "is corrupt" in caplog.text
+
+
 def test_f43_a_range_that_cannot_be_read_takes_the_directory_offline() -> None:
     scene = SliceHarness()
     scene.file.error = EIO
