@@ -19,6 +19,7 @@ from barnabas.registry.model import Reference, Schema
 from barnabas.server.broker import StartError
 from barnabas.storage.backup_marks import MARK_FILE, RESTORING_FILE, read_mark
 from barnabas.system.disk import OsDisk
+from barnabas.tiered.purges import read_purges
 from harness import kafka
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
@@ -327,6 +328,20 @@ def test_a_mount_point_is_restored_from_a_read_only_volume_for_its_owner(backup,
         files = [mount, *(one for one in mount.rglob("*") if not one.is_relative_to(mount / "lost+found"))]
         assert {(one.stat().st_uid, one.stat().st_gid) for one in files} == {(10001, 10002)}
         assert topics_in(mount) == {"t", "empty"}
+
+
+@extended
+def test_a_restored_broker_knows_what_was_purged_before_the_backup(tmp_path):
+    with tiered_broker(tmp_path) as broker:
+        with TieredWire(broker.port) as wire:
+            wire.make_topic("t", **TIERED | {"internal_segment_bytes": "2000"})
+            assert {wire.produce("t", batch).error_code for batch in BATCHES[:3]} == {0}
+            wait_until(lambda: wire.lookup("t", EARLIEST_LOCAL).offset == 2, "uploads")
+            wire.delete_records("t", 2)
+        take([broker.data_dir], tmp_path / "backup")
+        broker.stop()
+        put(tmp_path / "backup", broker.data_dir)
+        assert list(read_purges(OsDisk(), str(broker.data_dir)).values()) == [2]
 
 
 @extended

@@ -17,6 +17,7 @@ from barnabas.storage.backup_links import HeldLog, Links, spare_bytes
 from barnabas.storage.broker_files import PROTECTIONS_FILE
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
+from barnabas.tiered import purges
 from barnabas.tiered import topics as tiered_topics
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ _ROOT_FILES: Final = (
     META_PROPERTIES,
     BOOTSTRAP_CHECKPOINT,
     PROTECTIONS_FILE,
+    purges.FILE_NAME,
+    purges.CORRUPT_NAME,
     tiered_topics.FILE_NAME,
     tiered_topics.DELETIONS_FILE_NAME,
 )
