@@ -8,15 +8,14 @@ from typing import Any
 import click
 
 from barnabas.cli.options import output_choice
-from barnabas.cli.output import print_warning
 from barnabas.cli.serve import serve
 from barnabas.cli.serve_options import SERVE_OPTIONS, OptionSpec, ServeOptions
 
 
-def _last_file(_context: click.Context, _option: click.Parameter, paths: tuple[str, ...]) -> str | None:
-    for path in paths[:-1]:
-        print_warning(f"{path} is ignored, with any TLS settings in it: only the last --config is read")
-    return paths[-1] if paths else None
+def _only_file(_context: click.Context, _option: click.Parameter, paths: tuple[str, ...]) -> str | None:
+    if len(set(paths)) > 1:
+        raise click.UsageError("only one properties file is read; put all settings into one --config file")
+    return paths[0] if paths else None
 
 
 def _option(spec: OptionSpec) -> click.Option:
@@ -24,7 +23,7 @@ def _option(spec: OptionSpec) -> click.Option:
         return click.Option([spec.flag, spec.field], is_flag=True, help=spec.help)
     if spec.field == "config":
         return click.Option(
-            [spec.flag], metavar=spec.metavar, multiple=True, callback=_last_file, help=spec.help
+            [spec.flag], metavar=spec.metavar, multiple=True, callback=_only_file, help=spec.help
         )
     return click.Option(
         [spec.flag, spec.field],

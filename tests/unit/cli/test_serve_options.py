@@ -91,10 +91,16 @@ def test_serve_imports_neither_click_nor_rich() -> None:
     assert found.stdout.strip() == "[]"
 
 
-def test_a_repeated_config_option_and_an_empty_data_dir_value_are_warned_about():
-    line = ["--config", "tls.properties", "--config", "/dev/null", "--data-dir", ""]
+def test_a_second_properties_file_is_refused_because_the_first_may_protect() -> None:
+    line = ["--config", "tls.properties", "--config", "/dev/null"]
     assert parse_serve_options(line) is None
     result = CliRunner().invoke(root, ["serve", *line, "--print-config"])
+    assert result.exit_code == 2
+    assert "only one properties file is read" in result.stderr
+
+
+def test_one_file_may_be_named_twice_and_an_empty_directory_is_warned_about():
+    line = ["--config", "/dev/null", "--config", "/dev/null", "--data-dir", ""]
+    result = CliRunner().invoke(root, ["serve", *line, "--print-config"])
     assert result.exit_code == 0
-    assert "tls.properties is ignored" in result.stderr
     assert "--data-dir is empty" in result.stderr
