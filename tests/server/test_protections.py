@@ -1,7 +1,9 @@
 """A startup that lacks a setting which protected the directory stops before it deletes or serves."""
 
+import errno
 import shlex
 import sys
+from unittest.mock import patch
 
 import pytest
 
@@ -136,6 +138,15 @@ def test_a_corrupt_value_still_protects_and_blocks_no_startup_with_the_setting(t
     assert (tmp_path / PROTECTIONS_FILE).read_text() == "log.retention.hours=-1\n"
 
 
+def test_a_file_that_cannot_be_read_does_not_count_as_no_protection(tmp_path):
+    run(tmp_path, "log.retention.hours=-1")
+    denied = PermissionError(errno.EACCES, "Permission denied")
+    with patch("barnabas.server.remembered_protections.read_entries", side_effect=denied):
+        assert f"{PROTECTIONS_FILE}: Permission denied" in refusal(tmp_path)
+    (tmp_path / "data" / PROTECTIONS_FILE).unlink()
+    run(tmp_path, "log.retention.hours=-1")
+
+
 def test_a_temporary_broker_neither_checks_nor_forgets(tmp_path):
     ThreadedBroker(tmp_path, "log.retention.hours=-1").stop()
     ThreadedBroker(tmp_path, is_temporary=True).stop()
@@ -176,6 +187,7 @@ def load(environ, properties="", **options):
         ({"KAFKA_LOG_RETENTION_HOUR": "-1"}, "", "log.retention.hours"),
         ({"KAFKA_CFG_LOG_RETENTION_HOUR": "720"}, "", "log.retention.hours"),
         ({"KAFKA_LOG_RETENTION_HOUR": "48"}, "log.retention.hours=24", "log.retention.hours"),
+        ({"KAFKA_LOG_RETENTION_DAYS": "30"}, "", "log.retention.hours=720"),
         ({"KAFKA_LISTENER": "SASL_PLAINTEXT://:9092"}, "", "listeners"),
         (IMAGE | {"KAFKA_RETENTION_MS": "-1"}, "", "log.retention.ms"),
         ({}, "retention.ms=-1", "log.retention.ms"),
@@ -197,6 +209,7 @@ def test_a_mistaken_name_stops_startup_if_the_setting_would_protect_more(environ
         ({"KAFKA_AUTHORIZER_CLASSNAME": CLASS}, AUTHORIZER),
         ({"KAFKA_LOG_RETENTION_HOUR": "24"}, ""),
         ({"KAFKA_LOG_RETENTION_HOUR": "a week"}, ""),
+        ({"KAFKA_LOG_RETENTION_DAYS": "7"}, ""),
         ({"KAFKA_LOG_RETENTION_HOUR": "-1"}, "log.retention.ms=1000"),
         ({"KAFKA_RETENTION_MS": "-1"}, ""),
         ({"KAFKA_LISTENER": "orders"}, ""),

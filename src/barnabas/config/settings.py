@@ -454,9 +454,14 @@ def _check_mistaken_names(given: Values, settings: Settings) -> None:
     """Raise SettingsError if an unknown name was meant as a setting that would protect more."""
     for name, (text, source) in given.items():
         key = None if broker_definition(name) else intended_key(name)
-        if key and (loss := loss_without(key, text, settings.values, is_temporary=settings.is_temporary)):
+        meant, advice = text, key
+        if days := re.fullmatch(r"log\.retention\.days?=\s*([0-9]{1,7})\s*", f"{name}={text}"):
+            key, meant = "log.retention.hours", str(24 * int(days[1]))  # no setting counts in days
+            advice = f"{key}={meant}"
+        if key and (loss := loss_without(key, meant, settings.values, is_temporary=settings.is_temporary)):
             raise SettingsError(
-                f"{source.text}: {name!r} is not a broker config, so {loss}; set {key} instead, or remove it"
+                f"{source.text}: {name!r} is not a broker config, so {loss}; "
+                f"set {advice} instead, or remove it"
             )
 
 

@@ -5,6 +5,7 @@ The file has one KEY=VALUE line for each setting. `config/protections.py` decide
 
 import logging
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from barnabas.config.environment import key_to_variable
@@ -32,7 +33,7 @@ class RememberedProtections:
     def check(self, roots: Iterable[str], image: MetadataImage) -> None:
         """Raise MetadataError if a setting that protected these directories is absent."""
         settings, self._has_acls = self._settings, bool(image.security.acls)
-        stored = {root: found for root in roots if (found := self._read(root)) is not None}
+        stored = self._read_all(roots)
         named = set(settings.named_keys)
         for resource in ("", str(settings.node_id)):
             named.update(image.config(ConfigResourceType.BROKER, resource))
@@ -58,10 +59,11 @@ class RememberedProtections:
         wanted = protecting_settings(self._settings.values, self._settings.named_keys)
         wanted = {name: "".join(text.split()) for name, text in sorted(wanted.items())}
         for root in roots:
-            stored = self._read(root)
-            # Without a file, ACLs would count as a protection again.
-            if stored == wanted or (stored is None and not wanted and not self._has_acls):
-                continue
+            with suppress(OSError):  # an unreadable file is replaced
+                stored = self._read(root)
+                # Without a file, ACLs would count as a protection again.
+                if stored == wanted or (stored is None and not wanted and not self._has_acls):
+                    continue
             try:
                 write_file_durably(self._disk, f"{root}/{PROTECTIONS_FILE}", _encode(wanted))
             except OSError as error:
@@ -70,10 +72,27 @@ class RememberedProtections:
                     root, PROTECTIONS_FILE, error,
                 )  # fmt: skip
 
+    def _read_all(self, roots: Iterable[str]) -> dict[str, dict[str, str]]:
+        """Return the settings by directory. Raises MetadataError if only unreadable files could tell."""
+        stored, failure = {}, None
+        for root in roots:
+            try:
+                if (found := self._read(root)) is not None:
+                    stored[root] = found
+            except OSError as error:
+                failure = f"{root}/{PROTECTIONS_FILE}: {error.strerror}"
+        if failure and not stored:
+            raise MetadataError(
+                f"cannot read {failure}; it lists the settings that protect this data. Make it readable, or "
+                "delete it and start with this broker's usual settings"
+            )
+        return stored
+
     def _read(self, root: str) -> dict[str, str] | None:
+        """Return None if there is no file. Raises OSError."""
         try:
             content = bytes(read_entries(self._disk, f"{root}/{PROTECTIONS_FILE}"))
-        except OSError:
+        except FileNotFoundError:
             return None
         lines = (line.partition("=") for line in content.decode(errors="replace").splitlines())
         return {name: text for name, equals, text in lines if equals}
