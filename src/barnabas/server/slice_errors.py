@@ -5,7 +5,8 @@ codes, so a worker thread reads the range again. If that succeeds, the disk is f
 records after reconnecting. If it fails, the directory goes offline, and requests parked on its partitions
 fail with KAFKA_STORAGE_ERROR (KAFKA-16304). Apache Kafka 4.4 treats every such error as a network error.
 
-A batch that failed its check during the send (F48) reads without an error too, but is corrupt.
+A batch that failed its check during the send (F48) reads without an error too. It is corrupt, or a
+truncation has removed it.
 """
 
 from __future__ import annotations
@@ -49,7 +50,8 @@ class SliceErrors:
             leased.release()
             if error is None and cause.errno == errno.EBADMSG:
                 _log.warning(
-                    "%s is corrupt, so a response was cut off: %s; the next fetch starts the repair",
+                    "%s failed its check, so a response was cut off: %s; if it is corrupt, the next fetch "
+                    "starts the repair",
                     key[0],
                     cause.strerror,
                 )

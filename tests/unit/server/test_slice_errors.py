@@ -55,7 +55,7 @@ def test_f48_a_corrupt_batch_is_not_called_readable(caplog: pytest.LogCaptureFix
     scene.work()
     assert scene.directory.online
     assert "is readable" not in caplog.text
-    assert "is corrupt" in caplog.text
+    assert "failed its check" in caplog.text
 
 
 def test_f43_a_range_that_cannot_be_read_takes_the_directory_offline() -> None:
