@@ -14,6 +14,7 @@ from typing import IO, Any
 
 import click
 
+from barnabas.cli.held_back import HeldBack
 from barnabas.cli.options import (
     Bootstrap,
     Duration,
@@ -29,7 +30,7 @@ from barnabas.cli.options import (
 from barnabas.cli.output import print_notice, print_warning
 from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
-from barnabas.cli.record_display import Render, for_terminal, with_format_hints
+from barnabas.cli.record_display import Render, for_terminal, with_format_hints, with_transaction_warnings
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
@@ -50,7 +51,7 @@ from barnabas.client.key_formats import KEY_FORMATS, KeyFormat
 from barnabas.client.membership import Membership
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
-from barnabas.client.selection import start_of_last
+from barnabas.client.selection import held_back, start_of_last
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 
 _PLAIN_TEMPLATE = "{value}\\n"
@@ -114,9 +115,10 @@ class Start:
                 )
                 for number, one in held.items()
             }
+        ends = admin.list_offsets(cluster, topic, partitions, admin.LATEST)
         for number in partitions:
-            if not earliest[number] <= self.offset <= latest[number]:
-                bounds = f"{earliest[number]} to {latest[number]}"
+            if not earliest[number] <= self.offset <= ends[number]:
+                bounds = f"{earliest[number]} to {ends[number]}"
                 raise CommandFailed(f"{topic}-{number} holds offsets {bounds}, not {self.offset}")
         return dict.fromkeys(partitions, self.offset)
 
@@ -191,9 +193,9 @@ class Start:
 @click.option(
     "--isolation",
     type=click.Choice(["read_uncommitted", "read_committed"]),
-    default="read_uncommitted",
+    default="read_committed",
     show_default=True,
-    help="Whether to show records of open and aborted transactions.",
+    help="read_uncommitted also shows the records of open and aborted transactions, and marks them.",
 )
 @click.option("--check-crc/--no-check-crc", default=True, show_default=True, help="Verify every batch.")
 @click.option(
@@ -307,6 +309,8 @@ def _renderer(
     if as_text is not None and sys.stdout.isatty():
         as_text = for_terminal(as_text)
     render = decoder.renderer(as_text) if decoder else as_text or record_to_json
+    if as_text is not None and "{transaction}" not in (template or ""):
+        render = with_transaction_warnings(render)
     if quiet:
         return render
     shown = "{key}{value}" if as_text is None else template or _PLAIN_TEMPLATE
@@ -408,9 +412,11 @@ def read_topic(
         fetch_bytes=fetch_bytes,
         skips=search.skips if search else None,
     )
+    held = HeldBack(topic, progress)
     write = partial(
         _consume,
         render,
+        held=held,
         records_max=records_max,
         idle_s=idle_s,
         progress=progress,
@@ -432,6 +438,8 @@ def read_topic(
                 admin.list_offsets, cluster, topic, [*positions], admin.LATEST, read_committed=read_committed
             )
             ends = latest() if exits_at_end else None
+            if exits_at_end and read_committed:
+                held.report(held_back(cluster, topic, [*positions]))
             if search is not None:
                 search.ends = ends
             consumer = read(cluster, topic, positions, read_committed=read_committed)
@@ -504,6 +512,7 @@ def _consume(
     member: Membership | None,
     *,
     ends: dict[int, int] | None,
+    held: HeldBack,
     records_max: int | None,
     idle_s: float | None,
     progress: Progress,
@@ -563,9 +572,11 @@ def _consume(
             return False
         _drop_finished(consumer, ends)
         now = time.monotonic()
-        if progress.records_read > before or consumer.is_failing:
+        held.watch(consumer.held_back)
+        if progress.records_read > before or consumer.is_failing or consumer.repeats_fetch:
             last_record_s = now
         elif idle_s is not None and now - last_record_s >= idle_s:
+            held.report(consumer.held_back)
             break
     return True
 

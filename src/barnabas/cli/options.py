@@ -233,7 +233,7 @@ partitioner_option = click.option(
     type=click.Choice(PARTITIONERS),
     default="java",
     show_default=True,
-    help="Choose a key's partition as these clients do: by murmur2 or by CRC-32.",
+    help="Choose a key's partition as these clients do: by murmur2, CRC-32 or FNV-1a.",
 )
 
 
@@ -245,7 +245,26 @@ def letter_options(command: Command) -> Command:
         type=GroupName(),
         default="",
         help="The group that keeps which letters were sent.  [default: barnabas-redrive-TOPIC]",
-    )(partitioner_option(command))
+    )(command)
+    command = click.option(
+        "--partitioner",
+        type=click.Choice(("auto", *PARTITIONERS)),
+        default="auto",
+        show_default=True,
+        help="Whose way to choose a key's partition. auto finds the one that fits the destination's keys.",
+    )(command)
+    command = click.option(
+        "--partition-header",
+        metavar="NAME",
+        default="",
+        help="The header of your own dead letters that has the origin's partition.",
+    )(command)
+    command = click.option(
+        "--topic-header",
+        metavar="NAME",
+        default="",
+        help="The header of your own dead letters that has the origin's topic.",
+    )(command)
     return click.option(
         "--superseded", is_flag=True, help="Send a letter even if a compacted origin has a newer value."
     )(command)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_notice, print_warning
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.key_formats import Decodes, Guess, likely_formats
 from barnabas.client.shown_text import escaped, is_binary
@@ -41,6 +41,18 @@ def with_format_hints(render: Render, chosen: Mapping[str, str], decoders: Mappi
         return render(record)
 
     return hinting if chosen else render
+
+
+def with_transaction_warnings(render: Render) -> Render:
+    """Return `render`, which also names each record that is not committed on standard error."""
+
+    def warning(record: ConsumedRecord) -> bytes:
+        if record.transaction:
+            place = f"{record.topic}-{record.partition} offset {record.offset}"
+            print_warning(f"{place} is from an {record.transaction} transaction")
+        return render(record)
+
+    return warning
 
 
 def for_terminal(render: Render) -> Render:

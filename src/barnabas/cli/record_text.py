@@ -46,6 +46,7 @@ _TEMPLATE_FIELDS: dict[str, Callable[[ConsumedRecord, bytes], bytes]] = {
         name.encode("utf-8", "surrogateescape") + b"=" + (null if content is None else content)
         for name, content in record.headers
     ),
+    "transaction": lambda record, _: record.transaction.encode(),
 }
 TEMPLATE_FIELDS = tuple(_TEMPLATE_FIELDS)
 
@@ -195,6 +196,11 @@ def record_from_json(
         if not isinstance(document, dict) or "value" not in document:
             hint = _ONE_PER_LINE if isinstance(document, list) else _WHOLE_LINES
             raise InputError(f'expected an object with a "value" field; {hint}')
+        if (state := document.get("transaction")) in ("aborted", "open"):
+            raise InputError(
+                f"the record is from an {state} transaction, and storing it would commit it; "
+                'consume without --isolation read_uncommitted, or remove the field "transaction"'
+            )
         if warn is not None and (unknown := document.keys() - _JSON_FIELDS):
             warn(f"ignoring the fields {', '.join(sorted(unknown))}; {_WHOLE_LINES}")
         for name in ("key", "value"):

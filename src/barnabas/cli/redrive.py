@@ -32,11 +32,14 @@ from barnabas.cli.output import (
 )
 from barnabas.cli.progress import draw
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.search import WantedHeader
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import purge
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.selection import Selection
+from barnabas.redrive.choices import ChoiceNeededError
+from barnabas.redrive.dead_letters import OwnHeaders
 from barnabas.redrive.decision import FACTS
 from barnabas.redrive.run import Redrive, Tally, twice_texts
 from barnabas.redrive.unsent_letters import sent_spans
@@ -66,6 +69,15 @@ _HINTS = {
     help="Take only the letters from this topic, or with ? those that name none.",
 )
 @click.option("--exception", metavar="CLASS", default="", help="Take only the letters with this root cause.")
+@click.option(
+    "--header",
+    "headers",
+    type=WantedHeader(),
+    multiple=True,
+    metavar="NAME[=VALUE]",
+    help="Take only the letters that have this header, with exactly this value if one is given; if repeated, "
+    "all of them.",
+)
 @click.option("--to", type=TopicName(), default="", help="Send them to this topic instead of their origins.")
 @click.option("--again", is_flag=True, help="Also send the letters that an earlier redrive sent.")
 @click.option(
@@ -99,19 +111,24 @@ def command(
     exception: str = "",
     prefer: str | None = None,
     superseded: bool = False,
-    partitioner: str = "java",
+    partitioner: str,
+    topic_header: str,
+    partition_header: str,
+    headers: tuple[tuple[str, bytes | None], ...],
     purges: bool = False,
     **bounds: Any,
 ) -> None:
     """Send the dead letters in TOPIC back to the topics and partitions that they came from.
 
-    It understands the headers of share groups, Spring Kafka, Spring Cloud Stream, Quarkus, Kafka Streams and
-    Kafka Connect. Records that were sent before are left out, so running it again continues an interrupted
-    redrive. It exits with 1 if a letter cannot be sent, and names each such letter on standard error.
+    For your own dead letters, name the header that has their topic. It understands the headers of share
+    groups, Spring Kafka, Spring Cloud Stream, Quarkus, Kafka Streams and Kafka Connect. Records that were
+    sent before are left out, so running it again continues an interrupted redrive. It exits with 1 if a
+    letter cannot be sent, and names each such letter on standard error.
 
     \b
     Examples:
       barnabas redrive orders-dlt
+      barnabas redrive failed --topic-header source-topic --header error-type=timeout
       barnabas redrive orders-dlt --exception SocketTimeoutException --prefer origin --yes
       barnabas redrive orders-dlt --yes --purge
       barnabas redrive dlq.jobs --from-time 2026-01-31T14:00 --dry-run
@@ -126,6 +143,7 @@ def command(
         spans = Selection(**bounds).spans(cluster, topic, read_committed=True)
         begin = partial(Redrive, cluster, topic, spans, to=to, origin=origin, again=again, group=group)
         begin = partial(begin, exception=exception, superseded=superseded, partitioner=partitioner)
+        begin = partial(begin, own=OwnHeaders(topic_header, partition_header), headers=headers)
         deletion = _Deletion(cluster, topic, spans, group, to) if purges else None
         if dry_run or not yes:
             tally = _preview(begin(prefer=prefer or "letter"), deletion, output, names_letters=dry_run)
@@ -150,8 +168,9 @@ def command(
             tally = _run(redrive, is_preview=False, names_letters=True, done=done if deletion else None)
             if deletion is not None:
                 deletion.execute(topic_id, redrive, done)
-        except (ClientError, KeyboardInterrupt):
-            _report_interruption(redrive, again=again)
+        except (ClientError, KeyboardInterrupt) as error:
+            if redrive.tally.sent or not isinstance(error, ChoiceNeededError):
+                _report_interruption(redrive, again=again)
             raise
     _report(tally, deletion, output, is_preview=False)
     context.exit(EXIT_FAILURE if tally.failed else 0)

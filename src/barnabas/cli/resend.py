@@ -32,10 +32,12 @@ from barnabas.cli.schema_options import (
 from barnabas.cli.utf8_input import Utf8Input
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.errors import ClientError
 from barnabas.client.record_json import record_document
 from barnabas.client.selection import read_record
+from barnabas.redrive.dead_letters import OwnHeaders
 from barnabas.redrive.decision import Item
-from barnabas.redrive.resend import Copy, resend, with_edits_named
+from barnabas.redrive.resend import Copy, require_committed, resend, with_edits_named
 from barnabas.redrive.run import mark_resent, prepare_letter
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import DataError
@@ -80,6 +82,13 @@ _ERROR_LINE = "# Correct this, or quit without saving (lines count from the next
 @click.option("--raw", is_flag=True, help="Do not encode the new key or value, even if the old has a schema.")
 @registry_options
 @proto_options
+@click.option(
+    "--isolation",
+    type=click.Choice(["read_uncommitted", "read_committed"]),
+    default="read_committed",
+    show_default=True,
+    help="read_uncommitted also sends a record of an open or aborted transaction. Its copy is committed.",
+)
 @click.option("--dry-run", is_flag=True, help="Print the record as JSON instead of sending it.")
 @bootstrap_option
 @output_option
@@ -112,7 +121,10 @@ def command(
     prefer: str | None = None,
     superseded: bool = False,
     group: str = "",
-    partitioner: str = "java",
+    partitioner: str,
+    topic_header: str,
+    partition_header: str,
+    isolation: str,
 ) -> None:
     """Write the record at OFFSET of a partition again, with its key and headers.
 
@@ -133,13 +145,17 @@ def command(
         raise click.UsageError("--raw excludes --schema-registry and --proto")
     if to if to_origin else prefer or superseded:
         raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")
+    own = OwnHeaders(topic_header, partition_header)
     messages = local_messages(protos, key_message, value_message)
     find = registry_client(schema_registry, timeout).by_id if schema_registry else None
     with connect(bootstrap_server, timeout) as cluster:
         source: ConsumedRecord | Copy
         source = record = read_record(cluster, topic, partition, offset)
+        if isolation == "read_committed":
+            _require_committed(record)
         if to_origin:
-            item = _letter(cluster, record, prefer=prefer or "origin", group=group, superseded=superseded)
+            options = {"prefer": prefer or "origin", "group": group, "superseded": superseded}
+            item = _letter(cluster, record, own=own, **options)
             source, to, record = item.stamped(), item.destination, record._replace(key=item.copy.key)
     given = {"key": _bytes(key), "value": _read(value_file) if value_file else _bytes(value)}
     parts = {"key": None if null_key else source.key, "value": None if tombstone else source.value}
@@ -152,16 +168,24 @@ def command(
     dropped = {*removed, *(name for name, _ in headers)}
     kept = [one for one in source.headers if one[0] not in dropped]
     copy = Copy(parts["key"], parts["value"], kept + [(name, _bytes(text)) for name, text in headers])
-    if dry_run:
-        _print_copy(record, copy, to or topic)
-        return
+    to = to or topic
     with connect(bootstrap_server, timeout) as cluster:  # an editor may outlast an idle connection
-        partition, offset = resend(cluster, record, copy, to or topic, to_partition, partitioner=partitioner)
-        print_warnings(filter(None, [mark_resent(cluster, record, copy, to or topic, group)]))
+        if dry_run:
+            _print_copy(record, with_edits_named(cluster, record, copy, to, own), to)
+            return
+        partition, offset = resend(cluster, record, copy, to, to_partition, partitioner=partitioner, own=own)
+        print_warnings(filter(None, [mark_resent(cluster, record, copy, to, group, own=own)]))
     if output == "json":
-        print_json({"topic": to or topic, "partition": partition, "offset": offset})
+        print_json({"topic": to, "partition": partition, "offset": offset})
     else:
-        print_line(f"written to {to or topic}-{partition} at offset {offset}")
+        print_line(f"written to {to}-{partition} at offset {offset}")
+
+
+def _require_committed(record: ConsumedRecord) -> None:
+    try:
+        require_committed(record)
+    except ClientError as error:
+        raise CommandFailed(f"{error}; --isolation read_uncommitted sends it anyway") from None
 
 
 def _letter(cluster: Cluster, record: ConsumedRecord, **options: Any) -> Item:
@@ -188,7 +212,7 @@ def _changing(name: str, file: IO[bytes] | None) -> Iterator[None]:
 
 
 def _print_copy(record: ConsumedRecord, copy: Copy, topic: str) -> None:
-    fields: dict[str, Any] = with_edits_named(record, copy, topic)._asdict()
+    fields: dict[str, Any] = copy._asdict()
     document = record_document(record._replace(**fields))
     print_json({"topic": topic} | {name: document[name] for name in fields}, indent=None)
 

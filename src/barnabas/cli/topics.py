@@ -28,9 +28,11 @@ from barnabas.cli.output import (
 from barnabas.client import admin, configs, purge
 from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
-from barnabas.client.selection import Selection, user_topic
+from barnabas.client.selection import Selection, is_internal_name, user_topic
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.redrive.unsent_letters import count_unsent
+
+_TYPE_THE_NAME = "This cannot be undone. Type the topic's name"
 
 
 @click.group()
@@ -164,12 +166,31 @@ def alter(
 @command.command()
 @click.argument("topics", metavar="TOPIC...", nargs=-1, required=True, type=TopicName())
 @click.option("--if-exists", is_flag=True, help="Ignore topics that do not exist.")
+@click.option(
+    "--confirm",
+    "confirmed",
+    metavar="TOPIC",
+    multiple=True,
+    help="Skip the prompt for an internal topic by giving its name again.",
+)
 @bootstrap_option
 @output_option
 def delete(
-    topics: tuple[str, ...], if_exists: bool, bootstrap_server: Bootstrap, timeout: float, output: str
+    *,
+    topics: tuple[str, ...],
+    if_exists: bool,
+    confirmed: tuple[str, ...],
+    bootstrap_server: Bootstrap,
+    timeout: float,
+    output: str,
 ) -> None:
-    """Delete topics and all their records."""
+    """Delete topics and all their records.
+
+    For an internal topic, such as _schemas or __consumer_offsets, it first asks for the topic's name.
+    """
+    for topic in topics:
+        if is_internal_name(topic) and topic not in confirmed:
+            _confirm_internal(topic, can_ask=output != "json" and sys.stdin.isatty())
     results = []
     with connect(bootstrap_server, timeout) as cluster:
         for topic in topics:
@@ -185,6 +206,16 @@ def delete(
                 print_line(f"deleted {topic}")
     if output == "json":
         print_json(results)
+
+
+def _confirm_internal(topic: str, *, can_ask: bool) -> None:
+    loss = "the state that the broker or another service keeps there is lost"
+    if topic == "_schemas":
+        loss = "schema ids are used again, so stored records can be decoded with the wrong schema"
+    if not can_ask:
+        raise click.UsageError(f"{topic} is an internal topic: without it, {loss}. Add --confirm {topic}")
+    print_warning(f"{topic} is an internal topic: without it, {loss}")
+    purge.check_name(topic, click.prompt(_TYPE_THE_NAME, err=True))
 
 
 @command.command("purge")
@@ -239,7 +270,7 @@ def purge_topic(
             print_warnings(unsent.warnings())
         if spans and not dry_run:
             if confirm is None:
-                confirm = click.prompt("This cannot be undone. Type the topic's name", err=True)
+                confirm = click.prompt(_TYPE_THE_NAME, err=True)
                 cluster.close()  # the question may outlast an idle connection
             purge.purge(cluster, topic, topic_id, confirm, {key: one.stop for key, one in spans.items()})
     if output == "json":

@@ -1,10 +1,11 @@
-"""`barnabas transactions`: lists and describes transactions, and finds and aborts hanging ones."""
+"""`barnabas transactions`: lists and describes transactions, and finds hanging ones, and aborts them."""
 
 import time
 from typing import Any
 
 import click
 
+from barnabas.base.commands import abort_command
 from barnabas.base.quantities import counted
 from barnabas.cli.options import (
     Bootstrap,
@@ -18,6 +19,7 @@ from barnabas.cli.options import (
 from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import transactions
+from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.transactions import OpenTransaction, TransactionInfo
 from barnabas.client.visibility import Visibility
@@ -186,32 +188,68 @@ def _print_hanging(found: list[OpenTransaction], output: str) -> None:
 
 
 @command.command()
-@click.argument("topic", type=TopicName())
-@click.argument("partition", type=click.IntRange(min=0))
-@click.option(
-    "--start-offset", required=True, type=click.IntRange(min=0), help="The transaction's first offset."
-)
+@click.argument("topic", type=TopicName(), required=False)
+@click.argument("partition", type=click.IntRange(min=0), required=False)
+@click.option("--start-offset", type=click.IntRange(min=0), help="A hanging transaction's first offset.")
+@click.option("--transactional-id", metavar="ID", help="Abort this id's open transaction in all partitions.")
 @bootstrap_option
 def abort(
-    *, topic: str, partition: int, start_offset: int, bootstrap_server: Bootstrap, timeout: float
+    *,
+    topic: str | None,
+    partition: int | None,
+    start_offset: int | None,
+    transactional_id: str | None,
+    bootstrap_server: Bootstrap,
+    timeout: float,
 ) -> None:
-    """Abort a hanging transaction in one partition.
+    """Abort a whole transaction and fence its producer, or abort a hanging one in one partition.
 
-    Use find-hanging's values. A transaction that is not hanging loses the records of this partition and
-    keeps those of the others.
+    A fenced producer fails at its next request, and has to be restarted. TOPIC, PARTITION and --start-offset
+    take find-hanging's values, and are refused for a transaction that is not hanging.
 
     \b
-    Example:
+    Examples:
+      barnabas transactions abort --transactional-id billing
       barnabas transactions abort orders 3 --start-offset 1209
     """
-    with connect(bootstrap_server, timeout) as cluster:
-        found = transactions.transaction_at(cluster, topic, partition, start_offset)
-        try:
-            transactions.abort_transaction(cluster, found)
-        except BrokerError as error:
-            message = f"{topic}-{partition} rejected the abort marker for producer {found.producer_id}"
-            raise CommandFailed(f"{message}: {error_name(error.code)}") from error
-    print_line(f"aborted the transaction of producer {found.producer_id} in {topic}-{partition}")
+    if transactional_id is not None and (topic, partition, start_offset) == (None, None, None):
+        with connect(bootstrap_server, timeout) as cluster:
+            _abort_whole(cluster, transactional_id)
+    elif transactional_id is None and topic and partition is not None and start_offset is not None:
+        with connect(bootstrap_server, timeout) as cluster:
+            _abort_hanging(cluster, transactions.transaction_at(cluster, topic, partition, start_offset))
+    else:
+        raise click.UsageError("give either --transactional-id, or TOPIC PARTITION --start-offset N")
+
+
+def _abort_whole(cluster: Cluster, name: str) -> None:
+    found = transactions.describe_transaction(cluster, name)
+    if found.state != "Ongoing":
+        raise CommandFailed(f"{name} has no open transaction; its state is {found.state}")
+    if not transactions.abort_and_fence(cluster, found):
+        raise CommandFailed(
+            f"the transaction of {name} ended just before the abort, and may be committed; "
+            "its producer is fenced"
+        )
+    partitions = counted(len(found.partitions), "partition")
+    print_line(f"aborted the transaction of {name} in {partitions}, and fenced its producer")
+
+
+def _abort_hanging(cluster: Cluster, found: OpenTransaction) -> None:
+    place = f"{found.topic}-{found.partition}"
+    if (name := transactions.coordinated(cluster, [found]).get(found)) is not None:
+        raise CommandFailed(
+            f"that transaction is not hanging: {name} can still commit it, and would lose only its records "
+            f"in {place}. To abort all of it, use {abort_command(name)}"
+        )
+    if doubts := Visibility(cluster).transactions():
+        raise CommandFailed(f"cannot tell whether that transaction is hanging: {'; '.join(doubts)}")
+    try:
+        transactions.abort_transaction(cluster, found)
+    except BrokerError as error:
+        message = f"{place} rejected the abort marker for producer {found.producer_id}"
+        raise CommandFailed(f"{message}: {error_name(error.code)}") from error
+    print_line(f"aborted the transaction of producer {found.producer_id} in {place}")
 
 
 def _described(info: TransactionInfo) -> dict[str, Any]:

@@ -2,13 +2,16 @@
 
 It has one thread: it sends a fetch to every leader and reads whichever response arrives first. It uses no
 group and no fetch session, because its callers read few partitions and full fetches are simpler.
+
+Only a read_committed fetch lists the aborted transactions. So a read_uncommitted consumer changes to such
+fetches when it meets a transaction below the last stable offset, and can then mark the aborted records.
 """
 
 import select
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.client.cluster import Cluster
@@ -35,8 +38,16 @@ DEFAULT_PARTITION_BYTES = 4 * 1024 * 1024
 _STALE_METADATA = frozenset({ErrorCode.UNKNOWN_TOPIC_OR_PARTITION})
 
 
+Uncommitted = Literal["", "aborted", "open"]
+
+
 class ConsumedRecord(NamedTuple):
-    """A fetched record. It is a tuple for speed, since one is created per record."""
+    """A fetched record. It is a tuple for speed, since one is created per record.
+
+    Attributes:
+        transaction: why a read_committed consumer does not get it, or "". "open" means that it is
+            transactional and at or after the last stable offset, so its outcome cannot be read yet.
+    """
 
     topic: str
     partition: int
@@ -46,6 +57,7 @@ class ConsumedRecord(NamedTuple):
     key: bytes | None
     value: bytes | None
     headers: tuple[tuple[str, bytes | None], ...]
+    transaction: Uncommitted = ""
 
 
 class OffsetGoneError(ClientError):
@@ -124,6 +136,10 @@ class Consumer:
         on_lost: called, in order with the records, with offsets whose records a repair has given up.
         skips: given a partition, the header of a batch's unread part and its uncompressed records, returns
             whether to go past the batch without decoding them.
+
+    Attributes:
+        held_back: with `read_committed`, each partition's offsets from the last stable offset to the high
+            watermark, if the last fetch got no further than that.
     """
 
     def __init__(
@@ -153,6 +169,9 @@ class Consumer:
         self._fetch_bytes = fetch_bytes
         self._partition_bytes = partition_bytes
         self._in_flight: dict[int, set[int]] = {}
+        self._committed_fetches: set[int] = set()  # leaders
+        self._in_transactions: set[int] = set()  # partitions whose next fetch must list the aborted ones
+        self.held_back: dict[int, range] = {}
         self._failing: set[int] = set()
         self._backoff = cluster.retry.backoff()
 
@@ -160,6 +179,11 @@ class Consumer:
     def is_failing(self) -> bool:
         """Whether an assigned partition got KAFKA_STORAGE_ERROR and has not been read successfully since."""
         return not self._failing.isdisjoint(self.positions)
+
+    @property
+    def repeats_fetch(self) -> bool:
+        """Whether a fetch has stopped at a transaction, and the next one asks for its outcome."""
+        return not self._in_transactions.isdisjoint(self.positions)
 
     def unassign(self, partition: int) -> None:
         """Stop reading a partition, and discard its records from any fetch in flight."""
@@ -186,7 +210,7 @@ class Consumer:
         except BrokerError as error:
             self._retry_later(error)
             return
-        requested = self._in_flight.pop(leader)
+        requested, is_committed = self._in_flight.pop(leader), leader in self._committed_fetches
         if response.error_code:
             self._retry_later(BrokerError(response.error_code, f"fetch of {self._topic}"))
             return
@@ -199,14 +223,23 @@ class Consumer:
                     failure = self._failure(result)
                     continue
                 # A failing remote read returns empty responses between errors; they do not mean recovery.
-                end = result.last_stable_offset if self._read_committed else result.high_watermark
+                end = result.last_stable_offset if is_committed else result.high_watermark
                 if result.records or self.positions[result.partition_index] >= end:
                     self._failing.discard(result.partition_index)
-                yield from self._records(result)
+                yield from self._records(result, is_committed=is_committed)
+                self._note_stable_end(result)
         if failure is not None:
             self._retry_later(failure)
         elif not self.is_failing:
             self._backoff.progress()
+
+    def _note_stable_end(self, result: Any) -> None:
+        partition, stable = result.partition_index, result.last_stable_offset
+        self.held_back.pop(partition, None)
+        if self.positions.get(partition, -1) >= stable >= 0:
+            self._in_transactions.discard(partition)
+            if self._read_committed and self.positions[partition] < result.high_watermark:
+                self.held_back[partition] = range(stable, result.high_watermark)
 
     def _idle_by_leader(self) -> dict[int, list[int]]:
         busy = set().union(*self._in_flight.values()) if self._in_flight else set()
@@ -222,10 +255,14 @@ class Consumer:
             if leader in self._in_flight:
                 continue
             connection = self._cluster.connection(leader)
-            self._in_flight[leader] = set(partitions)
-            connection.send(ApiKey.FETCH, self._request(connection, partitions))
+            in_transactions = [one for one in partitions if one in self._in_transactions]
+            is_committed = self._read_committed or bool(in_transactions)
+            (self._committed_fetches.add if is_committed else self._committed_fetches.discard)(leader)
+            wanted = in_transactions or partitions
+            self._in_flight[leader] = set(wanted)
+            connection.send(ApiKey.FETCH, self._request(connection, wanted, is_committed=is_committed))
 
-    def _request(self, connection: Connection, partitions: list[int]) -> Any:
+    def _request(self, connection: Connection, partitions: list[int], *, is_committed: bool) -> Any:
         topic = messages.FetchRequestFetchTopic(
             partitions=[
                 messages.FetchRequestFetchPartition(
@@ -245,7 +282,7 @@ class Consumer:
             max_wait_ms=self._max_wait_ms,
             min_bytes=self._min_bytes,
             max_bytes=self._fetch_bytes,
-            isolation_level=int(self._read_committed),
+            isolation_level=int(is_committed),
             topics=[topic],
         )
 
@@ -279,7 +316,7 @@ class Consumer:
         self._backoff.failed(error)
         self._cluster.forget_topic(self._topic)
 
-    def _records(self, result: Any) -> Iterator[ConsumedRecord]:
+    def _records(self, result: Any, *, is_committed: bool) -> Iterator[ConsumedRecord]:
         if result.records is None or not len(result.records):
             return
         partition = result.partition_index
@@ -294,14 +331,24 @@ class Consumer:
                 aborted.marker(batch)
             elif replaces_lost_records(batch):
                 self._on_lost(range(batch.base_offset, batch.next_offset))
-            elif not (self._read_committed and aborted.hides(batch)):
-                yield from self._records_of(partition, records, position, batch)
+            elif not batch.is_transactional:
+                yield from self._records_of(partition, records, position, batch, "")
+            elif is_committed:
+                if not aborted.hides(batch):
+                    yield from self._records_of(partition, records, position, batch, "")
+                elif not self._read_committed:
+                    yield from self._records_of(partition, records, position, batch, "aborted")
+            elif batch.base_offset >= result.last_stable_offset:
+                yield from self._records_of(partition, records, position, batch, "open")
+            else:
+                self._in_transactions.add(partition)
+                return
             if partition not in self.positions:
                 return
             self.positions[partition] = max(self.positions[partition], batch.next_offset)
 
     def _records_of(
-        self, partition: int, buffer: memoryview, position: int, batch: BatchHeader
+        self, partition: int, buffer: memoryview, position: int, batch: BatchHeader, transaction: Uncommitted
     ) -> Iterator[ConsumedRecord]:
         unread = range(self.positions[partition], batch.next_offset)
         if self._skips is not None and (rest := part_of(batch, unread)):
@@ -326,6 +373,7 @@ class Consumer:
                 record.key,
                 record.value,
                 tuple(record.headers),
+                transaction,
             )
             if partition not in self.positions:
                 return

@@ -24,6 +24,10 @@ _REASONS: Mapping[int, str] = {
 def _check(cluster: Cluster, topic: str, topic_id: bytes, confirmation: str) -> None:
     if user_topic(cluster, topic).topic_id != topic_id:
         raise ClientError(f"{topic} was recreated since the preview; nothing was deleted")
+    check_name(topic, confirmation)
+
+
+def check_name(topic: str, confirmation: str) -> None:
     if confirmation.strip() != topic:
         raise ClientError(f"the confirmation is not the topic's name, {topic}; nothing was deleted")
 

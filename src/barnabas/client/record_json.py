@@ -12,7 +12,7 @@ def record_to_json(record: ConsumedRecord) -> bytes:
 
 
 def record_document(record: ConsumedRecord) -> dict[str, Any]:
-    return {
+    document = {
         "topic": record.topic,
         "partition": record.partition,
         "offset": record.offset,
@@ -25,3 +25,6 @@ def record_document(record: ConsumedRecord) -> dict[str, Any]:
             for name, content in record.headers
         ],
     }
+    if record.transaction:
+        document["transaction"] = record.transaction
+    return document

@@ -71,16 +71,33 @@ def user_topic(cluster: Cluster, name: str) -> TopicInfo:
 
 
 def read_offsets(
-    cluster: Cluster, topic: str, partition: int, offsets: Sequence[int], *, read_committed: bool
+    cluster: Cluster,
+    topic: str,
+    partition: int,
+    offsets: Sequence[int],
+    *,
+    read_committed: bool,
+    containing: bytes = b"",
 ) -> Iterator[ConsumedRecord]:
     """Yield the records at ascending `offsets`, which must be below the partition's end.
 
     No fetch is in flight during a yield, so the caller may use the cluster.
+
+    Args:
+        containing: batches that lack these bytes are skipped without being decoded.
     """
-    consumer = Consumer(cluster, topic, {}, read_committed=read_committed, partition_bytes=_FETCH_BYTES)
+    consumer = Consumer(
+        cluster,
+        topic,
+        {},
+        read_committed=read_committed,
+        partition_bytes=_FETCH_BYTES,
+        skips=(lambda _partition, _batch, section: containing not in section) if containing else None,
+    )
     backoff, at = cluster.retry.backoff(), 0
     while at < len(offsets):
         consumer.positions[partition] = first = offsets[at]
+        was_repeating = consumer.repeats_fetch
         for record in consumer.poll():
             if (at := bisect_left(offsets, record.offset, at)) == len(offsets):
                 return
@@ -88,7 +105,7 @@ def read_offsets(
                 yield record
         if consumer.positions[partition] > first:
             backoff.progress()
-        else:  # a truncated log would otherwise be polled forever
+        elif was_repeating or not consumer.repeats_fetch:  # or a truncated log is polled forever
             backoff.failed(ConnectionLostError(f"{topic}-{partition} returns nothing at offset {first}"))
         at = bisect_left(offsets, consumer.positions[partition], at)
 
@@ -110,8 +127,20 @@ def start_of_last(
     return held.start
 
 
+def held_back(cluster: Cluster, topic: str, partitions: Sequence[int]) -> dict[int, range]:
+    """Return the offsets that open transactions keep from read_committed consumers."""
+    # The ends first, so that records which arrive in between are not taken for a transaction.
+    ends = admin.list_offsets(cluster, topic, partitions, admin.LATEST)
+    stable = admin.list_offsets(cluster, topic, partitions, admin.LATEST, read_committed=True)
+    return {one: range(stable[one], ends[one]) for one in partitions if stable[one] < ends[one]}
+
+
+def held_back_text(topic: str, partition: int, offsets: range) -> str:
+    return f"an open transaction holds back offsets {offsets[0]} to {offsets[-1]} of {topic}-{partition}"
+
+
 def read_record(cluster: Cluster, topic: str, partition: int, offset: int) -> ConsumedRecord:
-    """Return one record, even of an aborted transaction. Raises ClientError if there is none."""
+    """Return one record, even of an aborted or open transaction. Raises ClientError if there is none."""
     if offset in Selection(partitions=[partition]).spans(cluster, topic)[partition]:
         for record in read_offsets(cluster, topic, partition, [offset], read_committed=False):
             return record

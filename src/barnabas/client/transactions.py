@@ -18,6 +18,7 @@ from barnabas.protocol.api_keys import ApiKey
 
 _TRANSACTION = 1
 _FIRST_BATCHED_FIND = 4
+_ABORTED = ("PrepareAbort", "CompleteAbort")
 
 TopicPartition = tuple[str, int]
 Result = TypeVar("Result")
@@ -157,11 +158,45 @@ def hanging_transactions(
     suspected = [
         one for one in open_transactions(cluster, partitions) if begun - one.last_ms > longer_than_ms
     ]
-    if not suspected:
-        return []
-    listed = list_transactions(cluster, producer_ids=sorted({one.producer_id for one in suspected}))
+    owners = coordinated(cluster, suspected)
+    return [one for one in suspected if one not in owners]
+
+
+def coordinated(cluster: Cluster, transactions: Sequence[OpenTransaction]) -> dict[OpenTransaction, str]:
+    """Return the transactional id of each open transaction that a coordinator will end."""
+    if not transactions:
+        return {}
+    listed = list_transactions(cluster, producer_ids=sorted({one.producer_id for one in transactions}))
     ids = {one.producer_id: one.transactional_id for one in listed}
-    return [one for one in suspected if not _is_coordinated(cluster, one, ids.get(one.producer_id))]
+    return {
+        one: ids[one.producer_id]
+        for one in transactions
+        if _is_coordinated(cluster, one, ids.get(one.producer_id))
+    }
+
+
+def abort_and_fence(cluster: Cluster, transaction: TransactionInfo) -> bool:
+    """Have the coordinator abort a whole transaction and fence its producer, as a restart of that would.
+
+    Returns whether it was aborted by this call. Otherwise it had just ended by itself.
+    """
+    name, was_aborted = transaction.transactional_id, False
+
+    def send_request() -> None:
+        nonlocal was_aborted
+        request = messages.InitProducerIdRequest(
+            transactional_id=name, transaction_timeout_ms=transaction.timeout_ms
+        )
+        response = cluster.request_broker(_coordinator_of(cluster, name), ApiKey.INIT_PRODUCER_ID, request)
+        if response.error_code == ErrorCode.CONCURRENT_TRANSACTIONS:
+            # Only now is the outcome visible: the request that succeeds replaces it.
+            now = describe_transaction(cluster, name)
+            was_aborted |= now.state in _ABORTED and now.start_ms in (transaction.start_ms, -1)
+            raise BrokerError(response.error_code, f"transactional id {name}", retriable=True)
+        _check(response.error_code, name)
+
+    cluster.retry.run(send_request, lambda: None)
+    return was_aborted
 
 
 def abort_transaction(cluster: Cluster, transaction: OpenTransaction) -> None:

@@ -14,6 +14,10 @@ Headers = tuple[tuple[str, bytes | None], ...]
 EDITED_HEADER: Final = "barnabas.redrive.edited"
 """Lists the parts of a letter that `resend` changed: key, value or headers, separated by commas."""
 
+REPLACES_HEADER: Final = "barnabas.redrive.replaces"
+"""Names the letter of which this one is a correction; see `corrections.py`."""
+
+_MARKS: Final = (EDITED_HEADER, REPLACES_HEADER)
 _PARTS: Final = frozenset({"key", "value", "headers"})
 _TOPIC_NAME: Final = re.compile(rb"[A-Za-z0-9._-]{1,249}")
 _CAUSED_BY: Final = b"\nCaused by: "
@@ -161,6 +165,8 @@ class Letter(NamedTuple):
         is_verbatim: the writer copies the key and value, instead of serializing what it parsed.
         keeps_timestamp: the writer gives the letter its record's timestamp.
         edited: the parts that a user has changed; see EDITED_HEADER.
+        product_topic: the origin by the headers of a known product, whatever `OwnHeaders` say.
+        all_headers: the letter's, with what its writer added.
     """
 
     topic: str
@@ -178,6 +184,13 @@ class Letter(NamedTuple):
     is_verbatim: bool = False
     keeps_timestamp: bool = False
     edited: frozenset[str] = frozenset()
+    product_topic: str = ""
+    all_headers: Headers = ()
+
+    def topic_by(self, header: str) -> str:
+        """Return the origin for a redrive with this topic header, which may be "" for none."""
+        names = dict(self.all_headers) if header else {}
+        return topic_name(names[header]) if header in names else self.product_topic
 
     @property
     def exception(self) -> str:
@@ -190,21 +203,51 @@ class Letter(NamedTuple):
         return {self.exception, self.exception.rpartition(".")[2]} - {""}
 
 
-def parse_letter(record: ConsumedRecord) -> Letter:
+class OwnHeaders(NamedTuple):
+    """The names of the headers in which a user's service reports the origin, or "" for none."""
+
+    topic: str = ""
+    partition: str = ""
+
+
+NO_OWN_HEADERS: Final = OwnHeaders()
+
+
+def topic_name(data: bytes | None) -> str:
+    """Return a header's value as a topic's name, or "" if it cannot be one."""
+    return data.decode() if data and _TOPIC_NAME.fullmatch(data) else ""
+
+
+def parse_letter(record: ConsumedRecord, own: OwnHeaders = NO_OWN_HEADERS) -> Letter:
     """Return a record as a dead letter. Without known headers, it has no origin and is unchanged."""
+    letter = _parse_product(record)
+    if own == NO_OWN_HEADERS:
+        return letter
+    if (topic := letter.topic_by(own.topic)) != letter.topic:
+        letter = letter._replace(topic=topic, partition=None, offset=None, timestamp_ms=None)
+    if (data := dict(record.headers).get(own.partition)) is not None and own.partition:
+        is_text = data.isdigit()  # no partition's number is so large that its bytes are digits
+        partition = _number(data, 4, is_binary=not is_text)
+        letter = letter._replace(
+            partition=partition, offset=letter.offset if partition == letter.partition else None
+        )
+    return letter._replace(headers=tuple(one for one in letter.headers if not one[0] or one[0] not in own))
+
+
+def _parse_product(record: ConsumedRecord) -> Letter:
     key, value, headers = record.key, record.value, record.headers
     found = [_FORMATS[name] for name, _ in headers if name in _FORMATS]
     if not found:
-        return Letter("", None, None, key, value, headers)
+        unmarked = tuple(one for one in headers if one[0] not in _MARKS)
+        return Letter("", None, None, key, value, unmarked, edited=_edited(headers), all_headers=headers)
     kind = found[-1]
     added = [(at, *one) for at, one in enumerate(headers) if one[0].startswith(kind.added)]
     added = added[::-1] if kind.is_prepended else added  # the newest last
     newest = {name: data or b"" for _, name, data in added}
     values = {name: data or b"" for _, name, data in reversed(added)} if kind.is_chain else newest
-    name = values[f"{kind.origin}topic"]
-    topic = name.decode() if _TOPIC_NAME.fullmatch(name) else ""
+    topic = topic_name(values[f"{kind.origin}topic"])
     partition, offset, timestamp_ms = (
-        _number(values.get(kind.origin + field), size_bytes, kind)
+        _number(values.get(kind.origin + field), size_bytes, is_binary=kind.is_binary)
         for field, size_bytes in (("partition", 4), ("offset", 8), (kind.timestamp, 8))
     )
     group = values.get(kind.group, b"")
@@ -212,18 +255,21 @@ def parse_letter(record: ConsumedRecord) -> Letter:
         key, value = None, value or None  # placeholders of a compacted queue
     is_one_set = kind.is_chain or found.count(kind) == 1
     removed = {at for at, _, _ in added} if is_one_set else {*{name: at for at, name, _ in added}.values()}
-    own = tuple(one for at, one in enumerate(headers) if at not in removed and one[0] != EDITED_HEADER)
+    own = tuple(one for at, one in enumerate(headers) if at not in removed and one[0] not in _MARKS)
     error, group_id = (one[:1000].decode(errors="replace") for one in (_root_cause(newest, kind), group))
     older, previous = topic, None
     if kind.since > 1:
         others = tuple(one for one in headers if one[0] != f"{kind.origin}topic")
-        unrecognised = parse_letter(record._replace(headers=others))
+        unrecognised = _parse_product(record._replace(headers=others))
         older, previous = unrecognised.older_topic, unrecognised.topic if kind.since > 2 else None
-    edited = _PARTS.intersection((dict(headers).get(EDITED_HEADER) or b"").decode("latin-1").split(","))
     return Letter(
         topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP, group_id, timestamp_ms,
-        older, previous, kind.is_verbatim, kind.keeps_timestamp, edited,
+        older, previous, kind.is_verbatim, kind.keeps_timestamp, _edited(headers), topic, headers,
     )  # fmt: skip
+
+
+def _edited(headers: Headers) -> frozenset[str]:
+    return _PARTS.intersection((dict(headers).get(EDITED_HEADER) or b"").decode("latin-1").split(","))
 
 
 def _root_cause(values: dict[str, bytes], kind: _Format) -> bytes:
@@ -234,10 +280,10 @@ def _root_cause(values: dict[str, bytes], kind: _Format) -> bytes:
     return next(filter(None, texts), b"")
 
 
-def _number(data: bytes | None, size_bytes: int, kind: _Format) -> int | None:
+def _number(data: bytes | None, size_bytes: int, *, is_binary: bool) -> int | None:
     if data is None:
         return None
-    if kind.is_binary:
+    if is_binary:
         number = int.from_bytes(data) if len(data) == size_bytes else -1
     else:
         number = int(data) if data.isdigit() and len(data) < 20 else -1

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.redrive.dead_letters import Letter
-from barnabas.redrive.progress import route_of
+from barnabas.redrive.progress import Filter, route_of
 from barnabas.redrive.resend import Copy
 
 LETTER_HEADER: Final = "barnabas.redrive.letter"
@@ -31,6 +31,7 @@ AHEAD_MS_MAX: Final = 86_400_000
 
 FACTS: Final = {
     "same_record": "Left out because another letter sends the same bytes for the same record",
+    "replaced": "Left out because a correction in the dead letter topic replaces it",
     "superseded": "Left out because the compacted origin has since changed or deleted the key",
     "overwrites": "Replacing a newer value or reviving a deleted key in the compacted origin",
     "unchecked": "Not checked for a newer value, which needs Read and DescribeConfigs on the origin",
@@ -55,7 +56,7 @@ class Choices(NamedTuple):
     """What the user asked for. `Redrive` describes the fields."""
 
     to: str = ""
-    exception: str = ""
+    filter: Filter = Filter()
     prefer: str = "letter"
     superseded: bool = False
 
@@ -74,6 +75,7 @@ class Evidence:
         has_arrived: it is unsure, and its copy was found in the destination.
         facts: keys of FACTS about the evidence itself.
         is_origin_recreated: the progress shows that its origin was recreated after it was written.
+        is_replaced: its topic has a correction of it.
     """
 
     record: ConsumedRecord
@@ -87,6 +89,7 @@ class Evidence:
     has_arrived: bool = False
     facts: list[str] = field(default_factory=list)
     is_origin_recreated: bool = False
+    is_replaced: bool = False
 
 
 @dataclass(slots=True)
@@ -115,11 +118,11 @@ class Item:
 
     @property
     def is_sent(self) -> bool:
-        return self.is_done and not self.has_arrived and "same_record" not in self.facts
+        return self.is_done and not self.has_arrived and {"same_record", "replaced"}.isdisjoint(self.facts)
 
     @property
     def is_done(self) -> bool:
-        """Whether its bytes are in the destination after this redrive."""
+        """Whether its bytes are in the destination after this redrive, or a correction stands for it."""
         return not self.problem and "superseded" not in self.facts
 
     @property
@@ -169,10 +172,13 @@ def decide(evidence: Evidence, choices: Choices, sent: Mapping[bytes, int | None
         sent: the `fingerprint` of each copy in the destination -> the record's timestamp in its letter.
     """
     letter = evidence.letter
-    route = route_of(letter.topic, choices.to, choices.exception)
+    route = route_of(letter.topic, choices.to, choices.filter)
     item = Item(evidence.record, letter, route, choices.to or letter.topic, Copy(*letter[3:6]))
     if evidence.obstacle or evidence.has_arrived:
         item.problem, item.has_arrived = evidence.obstacle, evidence.has_arrived
+        return item
+    if evidence.is_replaced:
+        item.facts.append("replaced")
         return item
     item.facts += evidence.facts
     _choose_bytes(item, evidence, choices.prefer)

@@ -1,7 +1,7 @@
 """Which dead letters were sent, stored in the metadata of a consumer group's committed offsets.
 
 The cluster holds it, so the console can continue what the command line began. Ranges of offsets are kept for
-each route, `ORIGIN[>DESTINATION][#EXCEPTION]`, and cover only the letters that the route selects. They
+each route, `ORIGIN[>DESTINATION][#FILTER]`, and cover only the letters that the route selects. They
 therefore stay few when the letters of a missing topic or of another exception alternate with others.
 
 Releases 0.6.0 and 0.7.0 recognised fewer writers, so their routes select other letters. They get the prefixes
@@ -19,8 +19,9 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import accumulate, chain, pairwise
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
@@ -38,15 +39,54 @@ _PLAIN_CHARS_MAX: Final = 1000
 """Longer JSON is compressed, because `offset.metadata.max.bytes` is 4,096 by default."""
 
 
-def route_of(origin: str, to: str = "", exception: str = "") -> str:
-    return origin + f">{to}" * (to not in ("", origin)) + f"#{exception}" * bool(exception)
+class Filter(NamedTuple):
+    """Which letters a redrive takes, and how it reads their origin.
+
+    Its text is the exception, and a line of JSON if there is more. Earlier releases take that for an
+    exception which no letter has, so they never count a letter as sent by mistake.
+
+    Attributes:
+        headers: names that a letter must have, each with its value or with None for any.
+    """
+
+    exception: str = ""
+    topic_header: str = ""
+    headers: tuple[tuple[str, bytes | None], ...] = ()
+
+    def __str__(self) -> str:
+        if not (self.topic_header or self.headers):
+            return self.exception
+        headers = [[name, None if value is None else value.decode("latin-1")] for name, value in self.headers]
+        return f"{self.exception}\n{json.dumps([self.topic_header, headers], separators=(',', ':'))}"
+
+    def selects(self, letter: Letter) -> bool:
+        if self.exception and self.exception not in letter.exception_names:
+            return False
+        return all(
+            any(name == own and value in (None, content) for own, content in letter.all_headers)
+            for name, value in self.headers
+        )
 
 
-def route_parts(route: str) -> tuple[str, str, str]:
-    """Return a route's origin, destination and exception."""
-    topics, _, exception = route.lstrip("~^").partition("#")
+@lru_cache(maxsize=256)
+def _parse_filter(text: str) -> Filter:
+    exception, _, more = text.partition("\n")
+    if not more:
+        return Filter(exception)
+    topic_header, headers = json.loads(more)
+    pairs = ((name, None if value is None else value.encode("latin-1")) for name, value in headers)
+    return Filter(exception, topic_header, tuple(pairs))
+
+
+def route_of(origin: str, to: str = "", chosen: Filter = Filter()) -> str:  # noqa: B008 - immutable
+    return origin + f">{to}" * (to not in ("", origin)) + f"#{chosen}" * any(chosen)
+
+
+def route_parts(route: str) -> tuple[str, str, Filter]:
+    """Return a route's origin, destination and filter. Raises ValueError or TypeError for a malformed one."""
+    topics, _, text = route.lstrip("~^").partition("#")
     origin, _, to = topics.partition(">")
-    return origin, to or origin, exception
+    return origin, to or origin, _parse_filter(text)
 
 
 @dataclass(slots=True)
@@ -66,16 +106,20 @@ class Ranges:
 
     def destinations(self, letter: Letter, offset: int) -> set[str]:
         """Return the destinations of the routes that cover the letter at `offset`."""
-        previous = letter.topic if letter.previous_topic is None else letter.previous_topic
+        return {to for _, to in self.deliveries(letter, offset)}
+
+    def deliveries(self, letter: Letter, offset: int) -> set[tuple[str, str]]:
+        """Return the letter's origin and destination by each route that covers it."""
+        previous = letter.product_topic if letter.previous_topic is None else letter.previous_topic
         read_as = {"~": letter.older_topic, "^": previous}
-        prefixes = letter.topic, f"~{letter.older_topic}", f"^{previous}"
+        prefixes = letter.product_topic, f"~{letter.older_topic}", f"^{previous}"
         found = set()
         for route in self.routes:
-            if route.startswith(prefixes) and self.has(route, offset):
-                origin, to, exception = route_parts(route)
-                is_selected = not exception or exception in letter.exception_names
-                if is_selected and origin == read_as.get(route[:1], letter.topic):
-                    found.add(to)
+            if (route.startswith(prefixes) or "\n" in route) and self.has(route, offset):
+                origin, to, chosen = route_parts(route)
+                topic = letter.topic_by(chosen.topic_header)
+                if chosen.selects(letter) and origin == read_as.get(route[:1], topic):
+                    found.add((topic, to))
         return found
 
     def add(self, route: str, start: int, stop: int) -> None:
@@ -95,9 +139,10 @@ class Ranges:
 
     def clear(self, route: str, span: range) -> None:
         """Remove a span from a route, and from those that select some of its letters."""
-        origin, to, exception = route_parts(route)
+        origin, to, chosen = route_parts(route)
         for one in list(self.routes):
-            if (parts := route_parts(one))[:2] == (origin, to) and exception in ("", parts[2]):
+            *topics, other = route_parts(one)
+            if topics == [origin, to] and chosen in (other, Filter(topic_header=other.topic_header)):
                 self.remove(one, span.start, span.stop)
 
     def steps(self) -> dict[str, list[int]]:
@@ -207,6 +252,9 @@ class ProgressStore:
     def is_empty(self) -> bool:
         return not self._stored
 
+    def has(self, partition: int) -> bool:
+        return partition in self._stored
+
     def _fetch(self) -> dict[int, str]:
         try:
             found = groups.committed_with_metadata(self._cluster, self._group)
@@ -247,6 +295,8 @@ class ProgressStore:
                 return PartitionProgress()
             prefix, since_ms = _PREFIX_OF_VERSION[document.get("version", 1)], document.get("since_ms")
             sent, unsure = (Ranges.from_steps(document[name], prefix) for name in ("sent", "unsure"))
+            for route in (*sent.routes, *unsure.routes):
+                route_parts(route)
             progress = PartitionProgress(sent, unsure, None if since_ms is None else int(since_ms))
             progress.recreated_before = {
                 name: int(end) for name, end in document.get("recreated", {}).items()
@@ -272,10 +322,10 @@ class ProgressStore:
                 f"group {self._group} has offsets that no redrive committed; choose another group"
             ) from None
 
-    def mark_sent(self, record: ConsumedRecord, origin: str) -> None:
-        """Record that one letter was sent to its origin."""
+    def mark_sent(self, record: ConsumedRecord, route: str) -> None:
+        """Record that one letter was sent."""
         progress, span = self.load(record.partition), range(record.offset, record.offset + 1)
-        is_recorded = progress.mark_sent(origin, span, ())
+        is_recorded = progress.mark_sent(route, span, ())
         self.save(record.partition, span.stop, progress)
         if not is_recorded:
             raise ClientError(f"the progress has more than {_HOLES_MAX:,} gaps")

@@ -11,12 +11,20 @@ from typing import Final, NamedTuple
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.errors import BrokerError
-from barnabas.client.partitioner import partition_of
+from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Headers, Producer
 from barnabas.client.selection import user_topic
 from barnabas.protocol.compression import Codec
-from barnabas.redrive.dead_letters import EDITED_HEADER, parse_letter
+from barnabas.redrive.corrections import letter_hash
+from barnabas.redrive.dead_letters import (
+    EDITED_HEADER,
+    NO_OWN_HEADERS,
+    REPLACES_HEADER,
+    OwnHeaders,
+    parse_letter,
+    topic_name,
+)
+from barnabas.redrive.key_placement import AUTO, KeyPlacement
 
 _TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 _REFUSALS: Final = (*_TOO_LARGE, ErrorCode.INVALID_RECORD)
@@ -39,18 +47,23 @@ class Copy(NamedTuple):
 class Sender:
     """Writes to one topic. Raises ClientError if that is unknown or internal."""
 
-    def __init__(self, cluster: Cluster, topic: str, partitioner: str = "java") -> None:
-        self._cluster, self._partitioner = cluster, partitioner
+    def __init__(self, cluster: Cluster, topic: str, partitioner: str = AUTO) -> None:
+        self._cluster = cluster
         self._topic = user_topic(cluster, topic)
+        self._placement = KeyPlacement(cluster, self._topic, partitioner)
         self._producers: dict[Codec, Producer] = {}
         self._base_offset = -1
 
     def partition_for(self, key: bytes | None, preferred: int | None, spread: int) -> int:
-        """Return `preferred` if it exists, or else the key's partition, or else one chosen by `spread`."""
+        """Return `preferred` if it exists, or else the key's partition, or else one chosen by `spread`.
+
+        Raises:
+            ChoiceNeededError: the key's partition depends on a partitioner that is not known.
+        """
         count = len(self._topic.partitions)
         if preferred is not None and preferred < count:
             return preferred
-        return spread % count if key is None else partition_of(key, count, self._partitioner)
+        return spread % count if key is None else self._placement.partition_of(key)
 
     def send(self, partition: int, copies: Sequence[Copy]) -> Iterator[int | BrokerError]:
         """Yield each copy's offset, or the reason why the topic refuses it. Other failures are raised."""
@@ -88,15 +101,35 @@ class Sender:
         self._base_offset = base_offset
 
 
-def with_edits_named(record: ConsumedRecord, copy: Copy, topic: str) -> Copy:
-    """If `copy` is a corrected dead letter, name its changes, so that no redrive undoes them."""
-    old = parse_letter(record)
-    new = parse_letter(record._replace(key=copy.key, value=copy.value, headers=tuple(copy.headers)))
-    edited = {part for part in Copy._fields if getattr(old, part) != getattr(new, part)}
-    if not edited or not new.topic or topic in (old.topic, new.topic):
+def with_edits_named(
+    cluster: Cluster, record: ConsumedRecord, copy: Copy, topic: str, own: OwnHeaders = NO_OWN_HEADERS
+) -> Copy:
+    """If `copy` is a corrected dead letter, name its changes and its letter, for a later redrive."""
+    old = parse_letter(record, own)
+    new = parse_letter(record._replace(key=copy.key, value=copy.value, headers=tuple(copy.headers)), own)
+    if old[:6] == new[:6] or topic in (old.topic, new.topic):
         return copy
-    kept = [header for header in copy.headers if header[0] != EDITED_HEADER]
-    return copy._replace(headers=[*kept, (EDITED_HEADER, ",".join(sorted(edited | old.edited)).encode())])
+    if not new.topic and not (topic == record.topic and _names_another_topic(cluster, record)):
+        return copy
+    marks = {REPLACES_HEADER: letter_hash(record)} if topic == record.topic else {}
+    if edited := {part for part in Copy._fields if getattr(old, part) != getattr(new, part)}:
+        marks[EDITED_HEADER] = ",".join(sorted(edited | old.edited)).encode()
+    return copy._replace(headers=[*(one for one in copy.headers if one[0] not in marks), *marks.items()])
+
+
+def _names_another_topic(cluster: Cluster, record: ConsumedRecord) -> bool:
+    """Whether a header's value is the name of a topic, as in the dead letters that services write."""
+    names = {topic_name(content) for _, content in record.headers} - {"", record.topic}
+    return bool(names) and any(topic.name in names for topic in cluster.topics())
+
+
+def require_committed(record: ConsumedRecord) -> None:
+    """Raise ClientError for a record of an aborted or open transaction."""
+    if record.transaction:
+        raise ClientError(
+            f"{record.topic}-{record.partition} offset {record.offset} is from an {record.transaction} "
+            "transaction, and a copy of it would be committed"
+        )
 
 
 def resend(
@@ -106,7 +139,8 @@ def resend(
     topic: str,
     partition: int | None = None,
     *,
-    partitioner: str = "java",
+    partitioner: str = AUTO,
+    own: OwnHeaders = NO_OWN_HEADERS,
 ) -> tuple[int, int]:
     """Write `copy` of `record` to `topic`; return its partition and offset.
 
@@ -114,13 +148,15 @@ def resend(
     because another partitioner may have chosen that.
     """
     sender = Sender(cluster, topic, partitioner)
+    copy = with_edits_named(cluster, record, copy, topic, own)
     if partition is None:
-        letter = parse_letter(record)
+        letter = parse_letter(record, own)
         known = {letter.topic: letter.partition, record.topic: record.partition}
-        preferred = known.get(topic) if copy.key == record.key else None
+        is_correction = topic == record.topic and REPLACES_HEADER in dict(copy.headers)
+        preferred = known.get(topic) if copy.key == record.key or is_correction else None
         partition = sender.partition_for(copy.key, preferred, record.partition)
     cluster.leader_of(topic, partition)
-    [result] = sender.send(partition, [with_edits_named(record, copy, topic)])
+    [result] = sender.send(partition, [copy])
     if isinstance(result, BrokerError):
         raise result
     return partition, result

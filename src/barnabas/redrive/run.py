@@ -18,14 +18,20 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError, error_name
 from barnabas.client.selection import Selection, is_internal, read_offsets, user_topic
-from barnabas.redrive.dead_letters import parse_letter
+from barnabas.redrive.choices import ChoiceNeededError
+from barnabas.redrive.corrections import Corrections
+from barnabas.redrive.dead_letters import NO_OWN_HEADERS, OwnHeaders, parse_letter
 from barnabas.redrive.decision import FACTS, LETTER_HEADER, Choices, Evidence, Item, decide
 from barnabas.redrive.destination_ids import NOT_AVAILABLE, short_id
+from barnabas.redrive.key_placement import AUTO
+from barnabas.redrive.lost_progress import LostProgress
 from barnabas.redrive.origins import Origins, pauses
 from barnabas.redrive.progress import (
+    Filter,
     PartitionProgress,
     ProgressStore,
     default_group,
+    route_of,
     route_parts,
 )
 from barnabas.redrive.resend import Copy, Sender
@@ -35,6 +41,7 @@ from barnabas.security.resources import Operation
 NO_ORIGIN: Final = "?"
 _NAMES_NO_ORIGIN: Final = "no header names its origin; choose a topic to send it to"
 SENT_BEFORE: Final = "Its record was sent before."
+_MAYBE_SENT_BEFORE: Final = "Its record may have been sent before."
 CHUNK_LETTERS: Final = 1000
 _CHUNK_BYTES: Final = 16 << 20
 _NAMES_MAX: Final = 1000
@@ -50,7 +57,7 @@ class Tally:
         sent: destination -> letters.
         failed: problem -> letters.
         facts, exceptions: a key of FACTS, or a root cause's class -> letters.
-        unselected: letters of another origin or exception.
+        unselected: letters of another origin or exception, or without the chosen headers.
         unrecorded: letters that were sent, but are recorded as unsure for lack of room.
         twice: partition -> the span of the sent letters that an interrupted redrive may have sent too.
         first_unverified: partition -> the offset of its first letter with the fact "unverified".
@@ -73,19 +80,21 @@ class Tally:
     def warnings(self) -> list[str]:
         lines = [f"{text}: {self.facts[name]:,}." for name, text in FACTS.items() if self.facts[name]]
         if self.unselected and not (self.sent or self.failed or self.facts or self.sent_before):
-            lines.append("No letter has the chosen origin and exception.")
+            lines.append("No letter has the chosen origin, exception and headers.")
         return lines
 
     def notes(self) -> list[str]:
         """Return sentences about whatever is unusual."""
         counts = {
             "Left out because an earlier redrive sent them": self.sent_before,
-            "Left out because they have another origin or exception": self.unselected,
+            "Left out because they have another origin, exception or header": self.unselected,
             "Sent between too many failures to record, so the next redrive looks for them": self.unrecorded,
             "Without a value, and read from their origin": self.from_origin,
             "Without the record's own headers, because the origin cannot supply them": self.lost_headers,
             "Came back after an earlier redrive": self.returned,
-            f"Without an origin; {NO_ORIGIN} as the origin selects only these": self.failed[_NAMES_NO_ORIGIN],
+            f"Without an origin; name their topic header, or select them with the origin {NO_ORIGIN}": self.failed[
+                _NAMES_NO_ORIGIN
+            ],
         }
         return [f"{text}: {count:,}." for text, count in counts.items() if count]
 
@@ -101,6 +110,8 @@ def twice_texts(*spans: tuple[int, range] | None) -> list[str]:
 class Redrive:
     """One pass over a dead letter topic, as a preview or for real. Methods raise ClientError.
 
+    A ChoiceNeededError comes before the chunk that is in doubt is sent, and in a preview too.
+
     Args:
         spans: partition -> offsets, below the last stable offset.
         to: a topic for all letters, instead of their origins.
@@ -108,7 +119,9 @@ class Redrive:
         again: also take the letters that were sent before.
         exception: take only the letters with this root cause.
         prefer: whose version of a record is sent if they differ, the "letter" or the "origin".
-        superseded: also send the letters whose key has changed in a compacted origin.
+        superseded: also send the letters whose key has changed in a compacted origin, or may have.
+        own: the headers with the origin, in letters that a user's service wrote.
+        headers: take only the letters that have these, each with its value or with None for any.
 
     Attributes:
         in_flight: the partition and offsets that are recorded as unsure right now.
@@ -127,17 +140,23 @@ class Redrive:
         exception: str = "",
         prefer: str = "letter",
         superseded: bool = False,
-        partitioner: str = "java",
+        partitioner: str = AUTO,
+        own: OwnHeaders = NO_OWN_HEADERS,
+        headers: Sequence[tuple[str, bytes | None]] = (),
     ) -> None:
-        if again and exception:  # the progress could not say which letters are left
-            raise ClientError("letters that were sent before cannot be selected by exception")
-        self._choices, self._partitioner = Choices(to, exception, prefer, superseded), partitioner
+        chosen = Filter(exception, own.topic, tuple(headers))
+        self._choices, self._partitioner = Choices(to, chosen, prefer, superseded), partitioner
+        self._own, self._corrections, self._lost = own, Corrections(), LostProgress(cluster, topic)
         self._origins, self._copies = Origins(cluster), SentCopies(cluster)
         self._cluster, self._topic, self._spans = cluster, topic, spans
         self._to, self._origin, self._again = to, origin, again
         if to:
             user_topic(cluster, to)
         self._store = ProgressStore(cluster, topic, group or default_group(topic))
+        self._unrecorded = set() if again else {one for one in spans if not self._store.has(one)}
+        if again and (exception or headers) and any(map(self._store.has, spans)):
+            # The progress could not say which letters are left.
+            raise ClientError("letters that were sent before cannot be selected by exception or header")
         self._obstacles: dict[str, str] = {}
         self._unreadable: set[str] = set()
         self._senders: dict[str, Sender] = {}
@@ -151,6 +170,8 @@ class Redrive:
         Stopping at a yield leaves nothing unsure.
         """
         recall = iter(()) if self._again else self._recall_sent()
+        for _ in pauses(self._corrections.scan(self._cluster, self._topic)):
+            yield []
         if self._again and not is_preview:
             self._forget_sent()
         starts = admin.list_offsets(self._cluster, self._topic, self._spans, admin.EARLIEST)
@@ -168,6 +189,8 @@ class Redrive:
                     for _ in pauses(self._investigate(chunk, recall)):
                         yield []
                     items = [self._decide(evidence) for evidence in chunk]
+                    for _ in pauses(self._check(items)):
+                        yield []
                     if is_preview:
                         self._deliver(chunk, items, is_preview=True)
                     else:
@@ -214,7 +237,7 @@ class Redrive:
             start, stop = min(pairs)[0], max(high for _, high in pairs)
             span = range(max(start, held[partition].start), min(stop, held[partition].stop))
             for record in read_offsets(self._cluster, self._topic, partition, span, read_committed=True):
-                letter = self._copies.with_revision(parse_letter(record))
+                letter = self._copies.with_revision(parse_letter(record, self._own))
                 destination, since_ms = self._to or letter.topic, progress.unsure_since_ms
                 if destination in progress.sent.destinations(letter, record.offset):
                     self._copies.expect(record, letter, destination, None)
@@ -235,11 +258,11 @@ class Redrive:
 
     def _selected(self, records: Sequence[ConsumedRecord], progress: PartitionProgress) -> list[Evidence]:
         """Return the letters that the user chose, unless they are recorded as sent."""
-        chunk, exception = [], self._choices.exception
+        chunk = []
         for record in records:
-            letter = parse_letter(record)
+            letter = parse_letter(record, self._own)
             is_other_origin = self._origin not in ("", letter.topic or NO_ORIGIN)
-            if is_other_origin or (exception and exception not in letter.exception_names):
+            if is_other_origin or not self._choices.filter.selects(letter):
                 self.tally.unselected += 1
                 continue
             destination, sent_to = self._to or letter.topic, progress.sent.destinations(letter, record.offset)
@@ -248,6 +271,7 @@ class Redrive:
                 continue
             evidence = Evidence(record, letter, self._obstacle(destination))
             evidence.is_unsure = destination in progress.unsure.destinations(letter, record.offset)
+            evidence.is_replaced = self._corrections.is_replaced(record)
             if sent_to - {destination}:
                 evidence.facts.append("sent_elsewhere")
             evidence.is_origin_recreated = record.offset < progress.recreated_before.get(letter.topic, 0)
@@ -335,6 +359,32 @@ class Redrive:
     def _decide(self, evidence: Evidence) -> Item:
         return decide(evidence, self._choices, self._copies.fingerprints)
 
+    def _check(self, items: Sequence[Item]) -> Iterator[None]:
+        """Raise ChoiceNeededError if sending the items would rest on a guess. Yields as it reads."""
+        unrecorded: dict[str, list[ConsumedRecord]] = {}
+        for item in items:
+            if not item.is_sent:
+                continue
+            if "unchecked" in item.facts and not self._choices.superseded:
+                raise ChoiceNeededError(
+                    f"a letter could overwrite a newer value if {item.destination} is compacted, and "
+                    "checking that needs Read and DescribeConfigs on it",
+                    "superseded",
+                    "--superseded sends the letters anyway",
+                )
+            self._partition_of(item)
+            if item.record.partition in self._unrecorded:
+                unrecorded.setdefault(item.destination, []).append(item.record)
+        for destination, letters in unrecorded.items():
+            yield from self._lost.check(destination, letters)
+
+    def _partition_of(self, item: Item) -> int:
+        if (topic := item.destination) not in self._senders:
+            self._senders[topic] = Sender(self._cluster, topic, self._partitioner)
+        is_in_place = topic == item.letter.topic and "key" not in item.letter.edited
+        preferred = item.letter.partition if is_in_place else None
+        return self._senders[topic].partition_for(item.copy.key, preferred, item.record.partition)
+
     def _send(
         self,
         chunk: Sequence[Evidence],
@@ -396,12 +446,7 @@ class Redrive:
     def _write(self, items: Sequence[Item]) -> None:
         batches: dict[tuple[str, int], list[Item]] = {}
         for one in items:
-            if (topic := one.destination) not in self._senders:
-                self._senders[topic] = Sender(self._cluster, topic, self._partitioner)
-            is_in_place = topic == one.letter.topic and "key" not in one.letter.edited
-            preferred = one.letter.partition if is_in_place else None
-            partition = self._senders[topic].partition_for(one.copy.key, preferred, one.record.partition)
-            batches.setdefault((topic, partition), []).append(one)
+            batches.setdefault((one.destination, self._partition_of(one)), []).append(one)
         for (topic, partition), batch in batches.items():
             results = self._senders[topic].send(partition, [one.stamped() for one in batch])
             for one, result in zip(batch, results, strict=True):
@@ -446,36 +491,58 @@ def _span(items: Sequence[Item]) -> range:
 
 
 def prepare_letter(
-    cluster: Cluster, record: ConsumedRecord, timeout_s: float = float("inf"), **options: Any
+    cluster: Cluster,
+    record: ConsumedRecord,
+    timeout_s: float = float("inf"),
+    own: OwnHeaders = NO_OWN_HEADERS,
+    **options: Any,
 ) -> tuple[Item, list[str]]:
     """Return one letter as a redrive with `options` would send it, and warnings. Raises ClientError."""
     spans = {record.partition: range(record.offset, record.offset + 1)}
     deadline_s = time.monotonic() + timeout_s
-    if not parse_letter(record).topic:
+    if not parse_letter(record, own).topic:
         raise ClientError("no header names the record's origin")
+    warnings = []
     for again in (False, True):
-        redrive = Redrive(cluster, record.topic, spans, again=again, **options)
-        for items in redrive.run(is_preview=True):
-            if time.monotonic() > deadline_s:
-                raise ClientError("checking the letter takes too long; use the command line")
-            if not items or (items[0].is_done and not items[0].is_sent):
-                continue
-            if items[0].problem:
-                raise ClientError(items[0].problem)
-            return items[0], [SENT_BEFORE] * again + [f"{FACTS[name]}." for name in items[0].facts]
+        # `resend` chooses the partition later, when the key may have been edited.
+        redrive = Redrive(cluster, record.topic, spans, again=again, own=own, partitioner="java", **options)
+        try:
+            for items in redrive.run(is_preview=True):
+                if time.monotonic() > deadline_s:
+                    raise ClientError("checking the letter takes too long; use the command line")
+                if items and "replaced" in items[0].facts:
+                    raise ClientError("a later correction in its topic replaces this letter; send that one")
+                if not items or (items[0].is_done and not items[0].is_sent):
+                    continue
+                if items[0].problem:
+                    raise ClientError(items[0].problem)
+                return items[0], warnings + [f"{FACTS[name]}." for name in items[0].facts]
+            warnings = [SENT_BEFORE]
+        except ChoiceNeededError as error:
+            if error.option != "again":
+                raise
+            warnings = [_MAYBE_SENT_BEFORE]
     raise ClientError("the letter is not committed")
 
 
-def mark_resent(cluster: Cluster, record: ConsumedRecord, copy: Copy, to: str, group: str = "") -> str:
+def mark_resent(
+    cluster: Cluster,
+    record: ConsumedRecord,
+    copy: Copy,
+    to: str,
+    group: str = "",
+    *,
+    own: OwnHeaders = NO_OWN_HEADERS,
+) -> str:
     """If `to` is the origin of a letter that was resent, mark that as sent. Return a warning, or ""."""
     is_bare = copy.value is None and LETTER_HEADER not in dict(copy.headers)  # a report without its record
-    if not is_bare and record.topic != to == parse_letter(record).topic:
+    if not is_bare and record.topic != to == parse_letter(record, own).topic:
         try:
             written_id = short_id(cluster.topic(to))  # cached since the copy was written
             store = ProgressStore(cluster, record.topic, group or default_group(record.topic))
             if store.destinations.look_up(to) != written_id:
                 raise ClientError(f"{to} was deleted or recreated")
-            store.mark_sent(record, to)
+            store.mark_sent(record, route_of(to, chosen=Filter(topic_header=own.topic)))
         except ClientError as error:
             return f"The letter is not marked as sent, so a redrive sends it again: {error}"
     return ""

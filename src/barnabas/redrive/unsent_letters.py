@@ -23,8 +23,8 @@ def _destinations(ranges: Ranges, record: ConsumedRecord, to: str = "") -> set[s
     """Return which of its origin and `to` a letter went to. A copy in another topic may have been a trial."""
     if not ranges.routes:
         return set()
-    letter = parse_letter(record)
-    return ranges.destinations(letter, record.offset) & {letter.topic, to}
+    deliveries = ranges.deliveries(parse_letter(record), record.offset)
+    return {destination for origin, destination in deliveries if destination in (origin, to)}
 
 
 def _proven(store: ProgressStore, progress: PartitionProgress, sent_to: set[str], offset: int) -> set[str]:

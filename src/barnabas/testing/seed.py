@@ -49,7 +49,7 @@ class Record:
         get = arguments.fields(where.rstrip("."), given, cls.__slots__).get
         partition, time_ms = get("partition"), get("timestamp_ms")
         if (partitioner := get("partitioner") or "java") not in PARTITIONERS:
-            raise InvalidArgumentError(f"{where}partitioner must be {' or '.join(PARTITIONERS)}")
+            raise InvalidArgumentError(f"{where}partitioner must be one of {', '.join(PARTITIONERS)}")
         return cls(
             key=arguments.data(f"{where}key", get("key")),
             value=arguments.data(f"{where}value", get("value")),

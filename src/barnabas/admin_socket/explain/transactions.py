@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from barnabas.admin_socket.explain.partition import ExplainStep
+from barnabas.base.commands import abort_command
 
 if TYPE_CHECKING:
     from barnabas.coordinator.transactions.state import TransactionMetadata
@@ -90,7 +91,7 @@ def held_back(
         }
         text += (
             f": {holder.transactional_id!r}, {holder.state} for {holder.open_ms} ms; "
-            f"it is aborted after {holder.timeout_ms} ms"
+            f"it is aborted after {holder.timeout_ms} ms, or by {abort_command(holder.transactional_id)}"
         )
     elif holder is not None or (holder_of is not None and has_all_transactions):
         text += ", which no coordinator knows: a hanging transaction"

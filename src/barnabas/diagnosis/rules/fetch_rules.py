@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from barnabas.base.commands import abort_command
 from barnabas.base.quantities import counted
 from barnabas.client.groups import GroupMember
 from barnabas.diagnosis import thresholds as limits
@@ -392,7 +393,8 @@ class _Stall:
             name = f"the open transaction {transaction.transactional_id}"
             next_step = (
                 "Make that producer commit or abort. Restarting it aborts the transaction, and so "
-                "does the timeout. An abort discards its records."
+                f"do the timeout and {abort_command(transaction.transactional_id)}. "
+                "An abort discards its records."
             )
             if transaction.start_ms and transaction.timeout_ms:
                 # Its start is by a clock that may have stepped back since. Samples show its first record.

@@ -4,6 +4,9 @@ A union's value is wrapped only if it would otherwise be written to another bran
 strings as in Avro's own JSON, and decimals, dates and times are readable strings. The library's datum reader
 is not used because nothing bounds its work.
 
+Avro's own JSON writes a decimal's bytes as characters, so there "2" is 0.50 at scale 2. The spellings that
+are likely to come from it are refused: a string without a point, and one wrapped in its type's name.
+
 Confluent's serializers write a value whose whole schema is `bytes` without its length.
 """
 
@@ -263,7 +266,7 @@ class _Writer:
         with suppress(RegistryError, ValueError):  # the budget is spent, or the decimal cannot be written
             if decimal_scale(branch) is not None and any(one.type == "string" for one in schema.schemas):
                 _unscaled(branch, value)
-            for spelling in (value, {name: value}):
+            for spelling in (value, {name: value}) if decimal_scale(branch) is None else (value,):
                 for at, content in self._branches_to_try(schema, spelling):
                     if at == index and content is value:
                         return spelling
@@ -275,6 +278,9 @@ class _Writer:
     def _union(self, schema: Any, value: Any, path: str, encoder: BinaryEncoder) -> bool:
         inner: DataError | None = None
         for index, content in self._branches_to_try(schema, value):
+            is_named = content is not value and _branch_name(schema.schemas[index]) in value
+            if is_named and isinstance(content, str) and decimal_scale(schema.schemas[index]) is not None:
+                raise _ambiguous_decimal(content)
             try:
                 data = self.encoded(schema.schemas[index], content, path)
             except DataError as error:
@@ -318,6 +324,13 @@ class _Writer:
         return True
 
 
+def _ambiguous_decimal(text: str) -> ValueError:
+    return ValueError(
+        f"the decimal {json.dumps(text[:80])} is ambiguous, because Avro's own JSON encoding means the bytes "
+        'of those characters; write the amount as a number, or as a plain string with a point, like "12.50"'
+    )
+
+
 def _unscaled(schema: Any, value: Any) -> bytes:
     _, scale, precision = _logical(schema)
     try:
@@ -327,6 +340,8 @@ def _unscaled(schema: Any, value: Any) -> bytes:
     unscaled = Fraction(number) * 10**scale if abs(number.adjusted()) <= _DIGITS_MAX else Fraction(1, 2)
     if unscaled.denominator != 1 or (type(precision) is int and len(str(abs(unscaled))) > precision):
         raise ValueError(f"{number} does not fit precision {precision} and scale {scale}")
+    if scale and isinstance(value, str) and "." not in value:
+        raise _ambiguous_decimal(value)
     size = schema.size if schema.type == "fixed" else unscaled.numerator.bit_length() // 8 + 1
     return int(unscaled).to_bytes(min(size, 1 << 20), signed=True)
 
