@@ -25,6 +25,8 @@ from barnabas.config.definitions import (
     ConfigError,
     broker_definition,
     group_limit_names,
+    is_secret,
+    without_url_logins,
 )
 from barnabas.config.downgrades import downgrade_warnings
 from barnabas.config.environment import Environment, sasl_defaults
@@ -104,13 +106,13 @@ class Settings:
         "_data_dir",
         "_names_listeners",
         "_parsed",
-        "_provided",
         "_set",
         "accepts_unsigned_tokens",
         "client_passwords",
         "cluster_id",
         "is_image",
         "is_temporary",
+        "provided",
         "system_properties",
     )
 
@@ -149,7 +151,7 @@ class Settings:
         self.system_properties = system_properties or {}
         self._data_dir = data_dir
         self.cluster_id = cluster_id
-        self._provided = provided
+        self.provided = provided
         self._set = dict(values)
         self._parsed: dict[str, ConfigValue] = {}
 
@@ -242,7 +244,7 @@ class Settings:
             values,
             data_dir=self._data_dir,
             cluster_id=self.cluster_id,
-            provided=self._provided,
+            provided=self.provided,
             system_properties=self.system_properties,
             client_passwords=self.client_passwords,
             is_image=self.is_image,
@@ -325,8 +327,7 @@ class Settings:
 
     def is_secret(self, name: str) -> bool:
         """Whether a value must not be printed: a password, a provider's value, or that of an unknown key."""
-        definition = broker_definition(name)
-        return definition is None or definition.sensitive or name in self._provided
+        return is_secret(name, self.provided)
 
     def statuses(self) -> dict[str, Status]:
         """Return, for each key that the user set, whether it is applied, ignored or refused."""
@@ -346,7 +347,7 @@ class Settings:
                 if definition.internal:
                     continue
                 text = value_text(definition.default, definition.type)
-            text = text and re.sub(r"(?<=://)[^/\s,]+@", "[hidden]@", text)  # a password in a URL
+            text = text and without_url_logins(text)
             yield SettingEntry(name=name, value=None if self.is_secret(name) else text, source=source.text)
 
 
