@@ -33,11 +33,11 @@ def test_each_action_needs_its_acl(tmp_path):
         assert (status, "needs Read on it" in text) == (403, True)
 
         security.add_acls(wire, "ann allow read group barnabas-redrive-dlq", "ann allow write topic open")
-        assert "not authorized to write to payroll" in ann("/redrive?topic=dlq")[1]
         assert "needs Read and DescribeConfigs" in ann("/redrive?topic=dlq")[1]
+        assert "not authorized to write to payroll" in ann("/redrive?topic=dlq&superseded=1")[1]
         for path, expected in (
-            ("/redrive?topic=dlq", "1 sent, 2 not"),
-            ("/redrive?topic=dlq&to=open&again=1", "2 sent, 1 not"),
+            ("/redrive?topic=dlq&superseded=1", "1 sent, 2 not"),
+            ("/redrive?topic=dlq&to=open&again=1&superseded=1", "2 sent, 1 not"),
         ):
             assert ann(path, form_of(ann, path))[0] == 303
             wait_until(lambda: ">finished<" in ann("/redrive-progress?topic=dlq")[1], "the redrive")

@@ -65,7 +65,7 @@ def test_the_consoles_defaults_send_a_correction(kafka, topic, writer):
     path = f"/resend?topic={dlq}"
     assert get(path, form_of(get, path) | {"value": "good", "value_format": "text"})[0] == 303
     redrive_in_console(get, dlq)
-    assert contents(kafka.records(origin)[1:]) == [(0, b"k", b"broken", OWN), (0, b"k", b"good", OWN)]
+    assert contents(kafka.records(origin)[1:]) == [(0, b"k", b"good", OWN)]
 
 
 @pytest.mark.extended
@@ -75,7 +75,7 @@ def test_a_correction_by_another_producer_and_an_edit_to_a_tombstone_are_sent(ka
     kafka.produce(dlq, "broken", "good", headers=spring_report(origin, 0, 0, 5, "g"))
     run(kafka, f"resend {dlq} 0 0 --tombstone")
     assert redrive(kafka, f"{dlq} --prefer origin")["edited"] == 2
-    assert values(kafka, origin)[1:] == [b"broken", b"good", None]
+    assert values(kafka, origin)[1:] == [b"good", None]
 
 
 @pytest.mark.parametrize("timestamp_ms", [4, 7])

@@ -47,6 +47,7 @@ class History:
         self.count = 0
         self.letters = {}  # (partition, offset) -> the record's name, the cause, and the acceptable values
         self.arrived = set()
+        self.first_version, self.last_version = {}, {}  # of the letters that were corrected
 
     def append(self, topic, value, partition=0, **fields):
         self.kafka.produce(topic, value, partition=partition, **fields)
@@ -97,10 +98,13 @@ class History:
             self.count += 1
             (partition, offset), value = self.random.choice(sorted(held)), f"correction {self.count}"
             done = run(self.kafka, f"resend {self.dlq} {partition} {offset} -o json --value", value)
-            self.letters[partition, json.loads(done.stdout)["offset"]] = (
-                *self.letters[partition, offset][:2],
-                {value},
-            )
+            place = partition, json.loads(done.stdout)["offset"]
+            self.letters[place] = (*self.letters[partition, offset][:2], {value})
+            self.first_version[place] = self.first_version.get((partition, offset), (partition, offset))
+            self.last_version[self.first_version[place]] = place
+
+    def is_replaced(self, place):
+        return self.last_version.get(self.first_version.get(place, place), place) != place
 
     def compact(self):
         def is_compacted():
@@ -132,7 +136,7 @@ class History:
         return {
             place
             for place, (name, _, values) in self.letters.items()
-            if self.arrived.isdisjoint((name, value) for value in values)
+            if self.arrived.isdisjoint((name, value) for value in values) and not self.is_replaced(place)
         }
 
     def command(self):

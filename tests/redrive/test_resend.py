@@ -63,7 +63,7 @@ def test_the_command_edits_the_key_value_and_headers(kafka, topic, tmp_path, mon
     for options in ("--value-file - --null-key", "--edit --to-partition 1", "--tombstone"):
         assert run(kafka, f"{line} {options}", text=b"\xff").exit_code == 0
     headers = [("c", None), ("a", b"9")]
-    expected = [(0, None, b"\xff", headers), (1, b"k", b"old\nnew", headers), (2, b"k", None, headers)]
+    expected = [(0, None, b"\xff", headers), (1, b"k", b"old\nnew", headers), (1, b"k", None, headers)]
     assert contents(kafka.records(other)) == expected
 
 

@@ -403,6 +403,8 @@ def test_avro_json_conversion_agrees_with_another_library():
         ({"price": "1.234"}, "scale 2"),
         ({"price": "1e999999999"}, "scale 2"),
         ({"price": "12345.67"}, "precision 6"),
+        ({"price": "2"}, "is ambiguous"),
+        ({"price": "1."}, "is ambiguous"),
         ({"nope": 1}, "no field nope"),
         ({"next": {"id": 1}}, r"\$.next: the field price is missing"),
         ({"tags": {"k": ["C"]}}, "expected enum E"),
@@ -412,6 +414,16 @@ def test_avro_json_conversion_agrees_with_another_library():
 def test_json_that_does_not_fit_avro_is_rejected_with_its_path(change, words):
     with pytest.raises(DataError, match=words):
         parse("AVRO", ORDER).encode(json.dumps(ORDER_JSON | change))
+
+
+@pytest.mark.parametrize("other", ["null", "string"])
+def test_a_decimal_in_avros_own_json_is_refused_and_a_number_is_taken(other):
+    amount = parse("AVRO", [other, {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}])
+    for text in ("2", "2.00", "\x00\xc8"):
+        with pytest.raises(DataError, match="is ambiguous, because Avro's own JSON"):
+            amount.encode(json.dumps({"bytes": text}))
+    two = b"\x02\x04\x00\xc8"
+    assert [amount.encode(text) for text in ("2", '{"bytes": 2}', '{"@bytes": "2.00"}')] == [two] * 3
 
 
 @pytest.mark.parametrize("source", [RICH_PROTO2, RICH_PROTO3, EDITION], ids=["proto2", "proto3", "edition"])

@@ -1,16 +1,13 @@
 """`barnabas produce`: records from standard input or a file into a topic.
 
 Batches fill while input keeps arriving. When it pauses, the pending records are flushed, so that records from
-a keyboard or a slow pipe are delivered immediately. A regular file is read twice, so that none of it is sent
-unless all of it is valid.
+a keyboard or a slow pipe are delivered immediately.
 """
 
-import os
-import stat
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import IO, Any
 
@@ -24,44 +21,26 @@ from barnabas.cli.options import (
     TopicName,
     bootstrap_option,
     connect,
-    file_name,
     output_option,
     partitioner_option,
 )
-from barnabas.cli.output import print_json, print_notice, print_warning, warn_once
+from barnabas.cli.output import print_json, print_notice, print_warning
+from barnabas.cli.produce_input import RecordInput
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import (
-    DelimitedReader,
-    InputError,
     InputRecord,
     LineFormat,
-    record_from_json,
     unescape_bytes,
 )
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import Encoder, encoding_options
-from barnabas.cli.text_lines import TextLines
 from barnabas.client import configs
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Producer
 from barnabas.protocol.compression import Codec
-from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.system.file_calls import has_input
 
-_CHUNK_BYTES = 256 * 1024
 _ACKS = {"0": 0, "1": 1, "all": -1, "-1": -1}
-_NOTHING_SENT = "Nothing was sent"
-_PAUSE = None
-"""Marks a pause in the input, in the stream of records."""
-
-
-class _InvalidPieceError(Exception):
-    """The line or record with this number, counted from 1, is not valid input."""
-
-    def __init__(self, number: int, reason: str) -> None:
-        super().__init__(reason)
-        self.number = number
 
 
 class Escaped(ParamType):
@@ -228,75 +207,18 @@ def command(
             partitioner=partitioner,
         )
         _check_partition(partition, producer.partitions)
-        source = f"{path}: " if (path := file_name(file)) else ""
-        has_lines = input_format == "json" or (input_format == "lines" and delimiter is None)
-        unit = "line" if has_lines else "record"
         count = None if repartition or partition is not None else producer.partitions
-        warn = warn_once()
-
-        def read() -> Iterator[InputRecord | None]:
-            if input_format == "json":
-                return _records(_pieces(file, None, linger, warn), None, count, encoder, key=key, warn=warn)
-            if input_format == "lines":
-                pieces = _pieces(file, delimiter, linger, warn)
-                return _records(pieces, line_format, None, encoder, key=key, warn=warn)
-            return _records(iter([file.read()]), LineFormat(), None, encoder, key=key, warn=warn)
-
-        if input_format != "whole" and _is_regular_file(file):
-            limit = partial(_record_bytes_max, cluster, topic) if codec == "none" else lambda: None
-            _check_file(file, read, limit, source + unit)
-        try:
-            try:
-                _produce(producer, read(), partition, fixed_headers, progress)
-            finally:
-                # Records that were already read are sent even after invalid input or an interrupt.
-                producer.flush()
-                progress.finish()
-        except _InvalidPieceError as error:
-            sent = _sent_before(error.number, unit)
-            raise CommandFailed(f"{source}{unit} {error.number}: {error}. {sent}") from error
+        source = RecordInput(file, input_format, delimiter, line_format, encoder, key, count, linger)
+        source.check_file(partial(_record_bytes_max, cluster, topic) if codec == "none" else lambda: None)
+        with source.naming_what_was_sent():
+            _produce(producer, source.records(), partition, fixed_headers, progress)
     if output == "json":
         print_json(_summary(topic, progress, delivered))
-
-
-def _is_regular_file(file: IO[bytes]) -> bool:
-    try:
-        return stat.S_ISREG(os.fstat(file.fileno()).st_mode)
-    except OSError:
-        return False
-
-
-def _check_file(
-    file: IO[bytes],
-    read: Callable[[], Iterator[InputRecord | None]],
-    record_bytes_max: Callable[[], int | None],
-    unit: str,
-) -> None:
-    """Raise CommandFailed unless the whole file is valid input, and then go back to where it was."""
-    start, largest_bytes = os.lseek(file.fileno(), 0, os.SEEK_CUR), 0
-    try:
-        for record in filter(None, read()):
-            largest_bytes = max(largest_bytes, len(record.key or b"") + len(record.value or b""))
-    except _InvalidPieceError as error:
-        raise CommandFailed(f"{unit} {error.number}: {error}. {_NOTHING_SENT}") from error
-    if (limit := record_bytes_max()) is not None and largest_bytes + HEADER_BYTES > limit:
-        raise CommandFailed(
-            f"the file has a record of {largest_bytes:,} bytes, too large for the topic's max.message.bytes "
-            f"of {limit:,}; raise that, or compress with --codec. {_NOTHING_SENT}"
-        )
-    os.lseek(file.fileno(), start, os.SEEK_SET)
 
 
 def _record_bytes_max(cluster: Cluster, topic: str) -> int | None:
     text = configs.topic_values(cluster, topic).get("max.message.bytes")
     return None if text is None else int(text)
-
-
-def _sent_before(number: int, unit: str) -> str:
-    if number == 1:
-        return _NOTHING_SENT
-    sent = f"{unit} 1 was" if number == 2 else f"{unit}s 1 to {number - 1} were"
-    return f"{sent.capitalize()} sent, so continue with {unit} {number}"
 
 
 @contextmanager
@@ -330,91 +252,30 @@ def _produce(
     fixed_headers: tuple[tuple[str, bytes | None], ...],
     progress: Progress,
 ) -> None:
-    for record in records:
-        if record is None:
-            producer.flush()
-            continue
-        producer.send(
-            record.key,
-            record.value,
-            timestamp_ms=time.time_ns() // 1_000_000 if record.timestamp_ms is None else record.timestamp_ms,
-            headers=record.headers + fixed_headers,
-            partition=record.partition if partition is None else partition,
-        )
-        progress.add(len(record.key or b"") + len(record.value or b""))
+    try:
+        for record in records:
+            if record is None:
+                producer.flush()
+                continue
+            producer.send(
+                record.key,
+                record.value,
+                timestamp_ms=time.time_ns() // 1_000_000
+                if record.timestamp_ms is None
+                else record.timestamp_ms,
+                headers=record.headers + fixed_headers,
+                partition=record.partition if partition is None else partition,
+            )
+            progress.add(len(record.key or b"") + len(record.value or b""))
+    finally:
+        # Records that were already read are sent even after invalid input or an interrupt.
+        producer.flush()
+        progress.finish()
 
 
 def _check_partition(partition: int | None, partitions: int) -> None:
     if partition is not None and partition >= partitions:
         raise CommandFailed(f"there is no partition {partition}; the topic has {partitions}")
-
-
-def _pieces(
-    file: IO[bytes], delimiter: bytes | None, linger_ms: float, warn: Callable[[str], None]
-) -> Iterator[bytes | None]:
-    """Yield lines of text, or the exact bytes between delimiters, and _PAUSE when the input pauses."""
-    reader = TextLines(warn) if delimiter is None else DelimitedReader(delimiter)
-    for chunk in _chunks(file, linger_ms / 1000):
-        yield from [_PAUSE] if chunk is None else reader.feed(chunk)
-    if isinstance(reader, TextLines):
-        yield from reader.feed(b"")
-    elif rest := reader.finish():
-        yield rest
-
-
-def _records(
-    pieces: Iterator[bytes | None],
-    line_format: LineFormat | None,
-    partitions: int | None,
-    encoder: Encoder,
-    *,
-    key: bytes | None,
-    warn: Callable[[str], None],
-) -> Iterator[InputRecord | None]:
-    """Parse pieces of input into records and yield them, and _PAUSE where the input pauses.
-
-    Args:
-        line_format: None for JSON lines.
-        partitions: the topic's partition count; None ignores the partitions that the input names.
-        key: the key of every record, or None to take keys from the input.
-    """
-    number = 1
-    try:
-        for piece in pieces:
-            if piece is None:
-                yield _PAUSE
-                continue
-            if line_format is None and piece.strip():
-                record = _with_partition(record_from_json(piece, warn, encoder.parts), partitions)
-                yield encoder.encode(_with_key(record, key))
-            elif (
-                line_format is not None
-                and not line_format.is_blank(piece)
-                and (piece.strip() or not encoder.parts)
-            ):
-                yield encoder.encode(_with_key(line_format.parse(piece), key))
-            number += 1
-    except InputError as error:
-        raise _InvalidPieceError(number, str(error).rstrip(".")) from error
-
-
-def _with_key(record: InputRecord, key: bytes | None) -> InputRecord:
-    if key is None:
-        return record
-    if record.key is not None:
-        raise InputError("the record has a key of its own; remove that, or leave out --key")
-    return replace(record, key=key)
-
-
-def _with_partition(record: InputRecord, partitions: int | None) -> InputRecord:
-    if partitions is None:
-        return replace(record, partition=None)
-    if record.partition is not None and not 0 <= record.partition < partitions:
-        raise InputError(
-            f"there is no partition {record.partition}; the topic has {partitions}. Use --repartition to "
-            "partition by key, or add partitions with `barnabas topics alter`"
-        )
-    return record
 
 
 def _check_separators(input_format: str, given: dict[str, bytes | None]) -> None:
@@ -423,20 +284,3 @@ def _check_separators(input_format: str, given: dict[str, bytes | None]) -> None
             print_warning(f"{option} has no effect with --input {input_format}")
         elif text == b"" and option != "--null":
             raise click.UsageError(f"{option} must not be empty")
-
-
-def _chunks(file: IO[bytes], linger_s: float) -> Iterator[bytes | None]:
-    """Yield input as soon as it is available, and _PAUSE when none arrives within the linger time."""
-    try:
-        descriptor = file.fileno()
-    except OSError:
-        while chunk := file.read(_CHUNK_BYTES):
-            yield chunk
-        return
-    while True:
-        if not has_input(descriptor, linger_s):
-            yield _PAUSE
-        chunk = os.read(descriptor, _CHUNK_BYTES)
-        if not chunk:
-            return
-        yield chunk

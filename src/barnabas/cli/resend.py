@@ -137,14 +137,7 @@ def command(
       barnabas resend orders-dlt 0 3 --edit --to-origin
       barnabas resend orders 0 17 --value '{"id": 7}' --proto order.proto
     """
-    if sum((value is not None, value_file is not None, edit, tombstone)) > 1:
-        raise click.UsageError("give only one of --value, --value-file, --edit and --tombstone")
-    if key is not None and null_key:
-        raise click.UsageError("give only one of --key and --null-key")
-    if raw and (schema_registry or protos):
-        raise click.UsageError("--raw excludes --schema-registry and --proto")
-    if to if to_origin else prefer or superseded:
-        raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")
+    _check_combinations(click.get_current_context().params)
     own = OwnHeaders(topic_header, partition_header)
     messages = local_messages(protos, key_message, value_message)
     find = registry_client(schema_registry, timeout).by_id if schema_registry else None
@@ -179,6 +172,23 @@ def command(
         print_json({"topic": to, "partition": partition, "offset": offset})
     else:
         print_line(f"written to {to}-{partition} at offset {offset}")
+
+
+def _check_combinations(given: dict[str, Any]) -> None:
+    new_values = (
+        given["value"] is not None,
+        given["value_file"] is not None,
+        given["edit"],
+        given["tombstone"],
+    )
+    if sum(new_values) > 1:
+        raise click.UsageError("give only one of --value, --value-file, --edit and --tombstone")
+    if given["key"] is not None and given["null_key"]:
+        raise click.UsageError("give only one of --key and --null-key")
+    if given["raw"] and (given["schema_registry"] or given["protos"]):
+        raise click.UsageError("--raw excludes --schema-registry and --proto")
+    if given["to"] if given["to_origin"] else given["prefer"] or given["superseded"]:
+        raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")
 
 
 def _require_committed(record: ConsumedRecord) -> None:

@@ -82,16 +82,18 @@ def create(
     if is_offline and given_by is click.core.ParameterSource.COMMANDLINE:
         raise click.UsageError("--data-dir and --config write files, so they exclude --bootstrap-server")
     password, mechanisms = _password(password_file), [mechanism] if mechanism else list(SCRAM)
+    now = f"The user now has {' and '.join(mechanisms)}"
     if is_offline:
         path = _create_offline(name, password, mechanisms, iterations, data_dir=data_dir, config=config)
-        print_line(f"Set the password of {name} in {path}.")
+        print_line(f"Set the password of {name} in {path}. {now}.")
         return
     with connect(bootstrap_server, timeout) as cluster:
         for one in mechanisms:
             security.set_password(cluster, name, one, password, iterations)
         for other in SCRAM.keys() - mechanisms:  # or the old password would still work
-            security.delete_credential(cluster, name, other)
-    print_line(f"Set the password of {name}.")
+            if security.delete_credential(cluster, name, other):
+                now += f", and no longer {other}. To allow both, leave out --mechanism"
+    print_line(f"Set the password of {name}. {now}.")
 
 
 @command.command()

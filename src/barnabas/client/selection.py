@@ -136,7 +136,8 @@ def held_back(cluster: Cluster, topic: str, partitions: Sequence[int]) -> dict[i
 
 
 def held_back_text(topic: str, partition: int, offsets: range) -> str:
-    return f"an open transaction holds back offsets {offsets[0]} to {offsets[-1]} of {topic}-{partition}"
+    span = f"offset {offsets[0]}" if len(offsets) == 1 else f"offsets {offsets[0]} to {offsets[-1]}"
+    return f"an open transaction holds back {span} of {topic}-{partition}"
 
 
 def read_record(cluster: Cluster, topic: str, partition: int, offset: int) -> ConsumedRecord:

@@ -14,8 +14,10 @@ from barnabas.client.selection import Selection, read_offsets
 from barnabas.redrive.dead_letters import REPLACES_HEADER
 
 
-def letter_hash(record: ConsumedRecord) -> bytes:
-    """Return the value of REPLACES_HEADER that names a letter."""
+def first_version(record: ConsumedRecord) -> bytes:
+    """Return the value of REPLACES_HEADER for a correction of this letter, which may itself be one."""
+    if replaced := dict(record.headers).get(REPLACES_HEADER):
+        return replaced
     parts = [record.key, record.value]
     for name, content in record.headers:
         parts += name.encode("utf-8", "surrogateescape"), content
@@ -41,10 +43,8 @@ class Corrections:
                 yield
 
     def is_replaced(self, record: ConsumedRecord) -> bool:
-        if not self._last:
-            return False
-        last = self._last.get(dict(record.headers).get(REPLACES_HEADER) or b"")
-        return letter_hash(record) in self._last or (last is not None and last > _order(record))
+        last = self._last.get(first_version(record)) if self._last else None
+        return last is not None and (REPLACES_HEADER not in dict(record.headers) or last > _order(record))
 
 
 def _order(record: ConsumedRecord) -> tuple[int, int, int]:

@@ -54,7 +54,7 @@ class KeyPlacement:
         if self._partitioner != AUTO:
             return [self._partitioner], ""
         cluster, name = self._cluster, self._topic.name
-        samples = set()
+        samples: set[tuple[bytes, int]] = set()
         try:
             spans = Selection().spans(cluster, name)
             filled = [(partition, span) for partition, span in spans.items() if span]

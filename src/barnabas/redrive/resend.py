@@ -15,7 +15,7 @@ from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Headers, Producer
 from barnabas.client.selection import user_topic
 from barnabas.protocol.compression import Codec
-from barnabas.redrive.corrections import letter_hash
+from barnabas.redrive.corrections import first_version
 from barnabas.redrive.dead_letters import (
     EDITED_HEADER,
     NO_OWN_HEADERS,
@@ -111,7 +111,7 @@ def with_edits_named(
         return copy
     if not new.topic and not (topic == record.topic and _names_another_topic(cluster, record)):
         return copy
-    marks = {REPLACES_HEADER: letter_hash(record)} if topic == record.topic else {}
+    marks = {REPLACES_HEADER: first_version(record)} if topic == record.topic else {}
     if edited := {part for part in Copy._fields if getattr(old, part) != getattr(new, part)}:
         marks[EDITED_HEADER] = ",".join(sorted(edited | old.edited)).encode()
     return copy._replace(headers=[*(one for one in copy.headers if one[0] not in marks), *marks.items()])

@@ -40,6 +40,7 @@ from barnabas.security.resources import Operation
 
 NO_ORIGIN: Final = "?"
 _NAMES_NO_ORIGIN: Final = "no header names its origin; choose a topic to send it to"
+_WITHOUT_ORIGIN: Final = f"Without an origin; name their topic header, or give {NO_ORIGIN} as the origin"
 SENT_BEFORE: Final = "Its record was sent before."
 _MAYBE_SENT_BEFORE: Final = "Its record may have been sent before."
 CHUNK_LETTERS: Final = 1000
@@ -92,9 +93,7 @@ class Tally:
             "Without a value, and read from their origin": self.from_origin,
             "Without the record's own headers, because the origin cannot supply them": self.lost_headers,
             "Came back after an earlier redrive": self.returned,
-            f"Without an origin; name their topic header, or select them with the origin {NO_ORIGIN}": self.failed[
-                _NAMES_NO_ORIGIN
-            ],
+            _WITHOUT_ORIGIN: self.failed[_NAMES_NO_ORIGIN],
         }
         return [f"{text}: {count:,}." for text, count in counts.items() if count]
 
@@ -502,7 +501,7 @@ def prepare_letter(
     deadline_s = time.monotonic() + timeout_s
     if not parse_letter(record, own).topic:
         raise ClientError("no header names the record's origin")
-    warnings = []
+    warnings: list[str] = []
     for again in (False, True):
         # `resend` chooses the partition later, when the key may have been edited.
         redrive = Redrive(cluster, record.topic, spans, again=again, own=own, partitioner="java", **options)

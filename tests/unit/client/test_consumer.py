@@ -154,8 +154,13 @@ def test_read_committed_leaves_out_aborted_records() -> None:
     assert offsets(consumer_of(LOG, aborted=[(0, 1)], read_committed=True)) == [1, 2, 5]
 
 
-def test_read_uncommitted_shows_all_but_markers() -> None:
-    assert offsets(consumer_of(LOG)) == [0, 1, 2, 5]
+def test_read_uncommitted_shows_all_but_markers_and_marks_what_is_not_committed() -> None:
+    stable = LOG[: LOG.index(batch(5, b"later, of the same producer", producer_id=1))]
+    cluster = OneFetch((0, LOG, []), (0, stable, [(0, 1)]), (0, LOG[len(stable) :], []))
+    consumer = Consumer(cluster, "t", {0: 0})
+    marks = [(record.offset, record.transaction) for _ in range(3) for record in consumer.poll()]
+    assert marks == [(0, "aborted"), (1, ""), (2, ""), (5, "open")]
+    assert [request.isolation_level for request in cluster.requests] == [0, 1, 0]
 
 
 def test_a_fetch_from_inside_an_aborted_transaction_does_not_hide_the_next_one() -> None:

@@ -5,7 +5,8 @@ strings as in Avro's own JSON, and decimals, dates and times are readable string
 is not used because nothing bounds its work.
 
 Avro's own JSON writes a decimal's bytes as characters, so there "2" is 0.50 at scale 2. The spellings that
-are likely to come from it are refused: a string without a point, and one wrapped in its type's name.
+are likely to come from it are refused: a string without digits around a point, and one wrapped in its
+type's name.
 
 Confluent's serializers write a value whose whole schema is `bytes` without its length.
 """
@@ -13,6 +14,7 @@ Confluent's serializers write a value whose whole schema is `bytes` without its 
 import io
 import json
 import math
+import re
 import struct
 from collections.abc import Callable
 from contextlib import suppress
@@ -340,7 +342,7 @@ def _unscaled(schema: Any, value: Any) -> bytes:
     unscaled = Fraction(number) * 10**scale if abs(number.adjusted()) <= _DIGITS_MAX else Fraction(1, 2)
     if unscaled.denominator != 1 or (type(precision) is int and len(str(abs(unscaled))) > precision):
         raise ValueError(f"{number} does not fit precision {precision} and scale {scale}")
-    if scale and isinstance(value, str) and "." not in value:
+    if scale and isinstance(value, str) and not re.search(r"\d\.\d", value):
         raise _ambiguous_decimal(value)
     size = schema.size if schema.type == "fixed" else unscaled.numerator.bit_length() // 8 + 1
     return int(unscaled).to_bytes(min(size, 1 << 20), signed=True)
