@@ -9,7 +9,6 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import IO, Any
 
 import click
@@ -34,20 +33,16 @@ from barnabas.cli.record_display import Render, for_terminal, with_format_hints,
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
-    MapEntries,
     PartDecoder,
-    format_options,
-    local_messages,
-    number_formats,
-    proto_options,
-    registry_options,
+    chosen_decoder,
+    decoding_options,
 )
 from barnabas.cli.search import Search, how_to_go_on, search_options
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
-from barnabas.client.key_formats import KEY_FORMATS, KeyFormat
+from barnabas.client.key_formats import KeyFormat
 from barnabas.client.membership import Membership
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
@@ -214,9 +209,7 @@ class Start:
     type=click.Choice(["accept", "release", "reject"]),
     help="With --share-group: how to acknowledge records once they are written.  [default: accept]",
 )
-@format_options
-@registry_options
-@proto_options
+@decoding_options
 @click.option("--quiet", "-q", is_flag=True, help="No summary on standard error.")
 @bootstrap_option
 @lines_output_option
@@ -267,7 +260,7 @@ def command(
         key=key, keys=keys, value_contains=contains, value_texts=value_texts, headers=headers
     )
     _check_combinations(click.get_current_context().params, wanted)
-    as_text, decoder = _template(output, template, null), _decoder(timeout, **decoding)
+    as_text, decoder = _template(output, template, null), chosen_decoder(timeout, **decoding)
     render = _renderer(as_text, template, decoder, quiet=quiet)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
@@ -474,29 +467,6 @@ def _template(output: str, template: str | None, null: bytes) -> Callable[[Consu
         if ours != template:
             print_warning(f"the template is written as it stands, because % marks no field; try -f '{ours}'")
     return render
-
-
-def _decoder(
-    timeout_s: float,
-    *,
-    schema_registry: str | None = None,
-    map_entries: MapEntries = None,
-    protos: tuple[Path, ...] = (),
-    key_message: str | None = None,
-    value_message: str | None = None,
-    key_format: str | None = None,
-    value_format: str | None = None,
-) -> PartDecoder | None:
-    if map_entries is not None and schema_registry is None:
-        raise click.UsageError("--map-entries needs --schema-registry")
-    messages = local_messages(protos, key_message, value_message)
-    formats = number_formats(key_format, value_format)
-    if both := sorted(messages.keys() & formats.keys()):
-        raise click.UsageError(f"--{both[0]}-format excludes a Protobuf message for the {both[0]}")
-    window = KEY_FORMATS[key_format or "text"].window
-    if schema_registry is None and not messages and not formats and window is None:
-        return None
-    return PartDecoder(schema_registry, timeout_s, map_entries, messages, formats, key_window=window)
 
 
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:

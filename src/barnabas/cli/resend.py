@@ -24,6 +24,7 @@ from barnabas.cli.record_text import RECORD_BYTES_MAX, InputError
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
     MapEntries,
+    is_registry_implied,
     local_messages,
     proto_options,
     registry_client,
@@ -140,7 +141,7 @@ def command(
     _check_combinations(click.get_current_context().params)
     own = OwnHeaders(topic_header, partition_header)
     messages = local_messages(protos, key_message, value_message)
-    find = registry_client(schema_registry, timeout).by_id if schema_registry else None
+    find = registry_client(schema_registry, timeout).by_id if schema_registry and not raw else None
     with connect(bootstrap_server, timeout) as cluster:
         source: ConsumedRecord | Copy
         source = record = read_record(cluster, topic, partition, offset)
@@ -185,7 +186,7 @@ def _check_combinations(given: dict[str, Any]) -> None:
         raise click.UsageError("give only one of --value, --value-file, --edit and --tombstone")
     if given["key"] is not None and given["null_key"]:
         raise click.UsageError("give only one of --key and --null-key")
-    if given["raw"] and (given["schema_registry"] or given["protos"]):
+    if given["raw"] and ((given["schema_registry"] and not is_registry_implied()) or given["protos"]):
         raise click.UsageError("--raw excludes --schema-registry and --proto")
     if given["to"] if given["to_origin"] else given["prefer"] or given["superseded"]:
         raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")

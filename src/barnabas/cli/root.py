@@ -46,6 +46,7 @@ _COMMANDS = {
     "resend": ("barnabas.cli.resend", "Write a record again, unchanged or edited."),
     "restore": ("barnabas.cli.backup:restore_command", "Restore a standalone broker from a backup."),
     "run": ("barnabas.cli.run", "Run a command against a temporary broker."),
+    "schemas": ("barnabas.cli.schemas", "List, show, compare, register, check and delete schemas."),
     "serve": ("barnabas.cli.serve_command", "Run a broker."),
     "test-server": (
         "barnabas.cli.control_server",

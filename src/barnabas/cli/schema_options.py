@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
     from barnabas.registry.model import Schema
 
+REGISTRY_VARIABLE = "BARNABAS_SCHEMA_REGISTRY"
 _WARNINGS_MAX = 10
 
 MapEntries = Literal["counted", "skipped"] | None
@@ -31,9 +32,17 @@ MapEntries = Literal["counted", "skipped"] | None
 registry_option = click.option(
     "--schema-registry",
     metavar="URL",
-    help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry. "
-    "Log in with https://USER:PASSWORD@HOST.",
+    envvar=REGISTRY_VARIABLE,
+    callback=lambda _context, _parameter, url: url or None,
+    help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry, or else with "
+    f"{REGISTRY_VARIABLE}. Log in with https://USER:PASSWORD@HOST.",
 )
+
+
+def is_registry_implied() -> bool:
+    """Whether the registry comes from the environment, and so gives way to options that exclude it."""
+    source = click.get_current_context().get_parameter_source("schema_registry")
+    return source is click.core.ParameterSource.ENVIRONMENT
 
 
 _proto_option = click.option(
@@ -120,10 +129,12 @@ def _require_packages(option: str) -> None:
         raise CommandFailed(f"{option} needs {missing}")
 
 
-def registry_client(url: str, timeout_s: float) -> "RegistryClient":
+def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> "RegistryClient":
+    """Return a client. Only one that `parses` schemas needs the `registry` extra."""
     from barnabas.registry.client import RegistryClient
 
-    _require_packages("--schema-registry")
+    if parses:
+        _require_packages("--schema-registry")
     try:
         return RegistryClient(url, min(timeout_s, 3600))
     except ValueError as error:
@@ -230,7 +241,15 @@ class PartDecoder:
         """Return a function that decodes a record and formats it, by default as a JSON line."""
         return functools.partial(self._render, template)
 
-    def _render(self, template: Callable[[ConsumedRecord], bytes] | None, record: ConsumedRecord) -> bytes:
+    def as_text(self, record: ConsumedRecord) -> tuple[bytes | None, bytes | None]:
+        """Return the key and the value as a template would show them."""
+        record, decoded, _ = self._decoded(record, is_json=False)
+        return decoded.get("key", record.key), decoded.get("value", record.value)
+
+    def _decoded(
+        self, record: ConsumedRecord, *, is_json: bool
+    ) -> tuple[ConsumedRecord, dict[str, Any], dict[str, Any]]:
+        """Return the record without its key's window, its decoded parts, and the JSON fields that say how."""
         decoded: dict[str, Any] = {}
         notes: dict[str, Any] = {}
         parts, window = self.parts, b""
@@ -242,14 +261,18 @@ class PartDecoder:
                 self._report(record, "key", error, notes)
                 parts = tuple(name for name in parts if name != "key")
         for name in parts:
-            if (text := self.decode(record, name, None if template else notes)) is not None:
+            if (text := self.decode(record, name, notes if is_json else None)) is not None:
                 decoded[name] = text
         if self.key_window is not None and window:
-            if template is not None:
+            if not is_json:
                 decoded["key"] = decoded.get("key", inner) + self.key_window.to_text(window)
             number = self.formats.get("key") if "key_format" in notes else None
             notes["key_format"] = KeyFormat(self.key_window, number).name
             notes["key_window"] = self.key_window.times(window)
+        return record, decoded, notes
+
+    def _render(self, template: Callable[[ConsumedRecord], bytes] | None, record: ConsumedRecord) -> bytes:
+        record, decoded, notes = self._decoded(record, is_json=template is None)
         if template is not None:
             return template(record._replace(**decoded))
         fields = (
@@ -261,6 +284,34 @@ class PartDecoder:
             for name, value in (record_document(record) | notes).items()
         )
         return b"{%s}\n" % b", ".join(fields)
+
+
+def decoding_options(command: Callable[..., None]) -> Callable[..., None]:
+    return format_options(registry_options(proto_options(command)))
+
+
+def chosen_decoder(
+    timeout_s: float,
+    *,
+    schema_registry: str | None = None,
+    map_entries: MapEntries = None,
+    protos: tuple[Path, ...] = (),
+    key_message: str | None = None,
+    value_message: str | None = None,
+    key_format: str | None = None,
+    value_format: str | None = None,
+) -> PartDecoder | None:
+    """Return the decoder that `decoding_options` choose, or None if they choose nothing."""
+    if map_entries is not None and schema_registry is None:
+        raise click.UsageError("--map-entries needs --schema-registry")
+    messages = local_messages(protos, key_message, value_message)
+    formats = number_formats(key_format, value_format)
+    if both := sorted(messages.keys() & formats.keys()):
+        raise click.UsageError(f"--{both[0]}-format excludes a Protobuf message for the {both[0]}")
+    window = KEY_FORMATS[key_format or "text"].window
+    if schema_registry is None and not messages and not formats and window is None:
+        return None
+    return PartDecoder(schema_registry, timeout_s, map_entries, messages, formats, key_window=window)
 
 
 def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -289,6 +340,8 @@ class Encoder:
         self._formats = number_formats(options.get("key_format"), options.get("value_format"))
         self._key_window = KEY_FORMATS[options.get("key_format") or "text"].window
         given = [name for name, value in options.items() if value not in (None, ()) and "format" not in name]
+        if "protos" in given and "schema_registry" in given and is_registry_implied():
+            given.remove("schema_registry")
         for part in self._formats:
             if others := [name for name in given if name.startswith(part)]:
                 raise click.UsageError(f"--{part}-format excludes --{others[0].replace('_', '-')}")
@@ -319,9 +372,15 @@ class Encoder:
                 continue
             subject, path = options[f"{part}_subject"] or f"{topic}-{part}", options[f"{part}_schema"]
             try:
-                schema = None if path is None else _read_schema(path)
+                schema = None if path is None else read_schema_file(path)
                 self._encoders[part] = client.encoder(subject, schema, options[f"{part}_message"], style)
             except RegistryError as error:
+                if (
+                    error.code == Code.SUBJECT_NOT_FOUND
+                    and given == ["schema_registry"]
+                    and is_registry_implied()
+                ):
+                    continue  # the variable does not say that every topic has a schema
                 hint = f" Register a schema with --{part}-schema FILE." * (
                     error.code == Code.SUBJECT_NOT_FOUND
                 )
@@ -375,7 +434,7 @@ def _warn(text: str) -> None:
     print_warning(text)
 
 
-def _read_schema(path: Path) -> "Schema":
+def read_schema_file(path: Path) -> "Schema":
     from barnabas.registry.client import read_schema
 
     try:

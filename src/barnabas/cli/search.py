@@ -19,6 +19,8 @@ from barnabas.protocol.records import first_key_and_value
 
 _LISTED_PARTITIONS_MAX = 6
 _SAMPLES_MAX = 20
+_EMPTY_SAMPLE = 0.02
+"""What a batch without the searched part counts for, so that later keys are still seen."""
 
 
 class WantedText(ParamType):
@@ -94,7 +96,7 @@ class Search:
         self._wanted = wanted if before_time_ms is None else replace(wanted, before_time_ms=before_time_ms)
         self._quiet = quiet
         self._decoders = decoders or {}
-        self._samples = 0
+        self._samples = 0.0
         self._guessed: set[tuple[str, str]] = set()
         self._hints: dict[str, None] = {}
         self._key_format = KeyFormat(wanted.key_window, wanted.key_format)
@@ -127,10 +129,12 @@ class Search:
         return True
 
     def _sample(self, key: bytes | None, value: bytes | None) -> None:
-        self._samples += 1
-        for part, data in (("key", key), ("value", value)):
-            if not data or part not in self._wanted.searched_parts:
-                continue
+        parts = {"key": key, "value": value}
+        searched = {
+            part: data for part, data in parts.items() if data and part in self._wanted.searched_parts
+        }
+        self._samples += 1 if searched else _EMPTY_SAMPLE
+        for part, data in searched.items():
             chosen = self._key_format if part == "key" else KeyFormat()
             try:
                 chosen.check(data)

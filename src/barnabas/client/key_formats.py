@@ -149,6 +149,18 @@ Decodes = Callable[[bytes], bool]
 _SCHEMA: Final = Guess("schema", "start with a schema id")
 
 
+_BY_SIZE: Final = {
+    4: Guess("int", "have 4 bytes, and might be numbers", True),
+    8: Guess("long", "have 8 bytes, and might be numbers", True),
+    16: Guess("uuid-bytes", "have 16 bytes, and might be UUIDs", True),
+}
+"""For binary keys whose bytes look random, as large numbers do."""
+
+
+def _is_text(data: bytes) -> bool:
+    return data.decode(errors="surrogateescape").strip().isprintable()
+
+
 def likely_formats(
     part: str, data: bytes | None, chosen: str = "text", decodes: Decodes | None = None
 ) -> list[Guess]:
@@ -169,6 +181,8 @@ def likely_formats(
     if decodes or chosen != "text":
         return []
     names = likely_encodings(data)
+    if part == "key" and data and not names and len(data) in _BY_SIZE and not _is_text(data):
+        return [_BY_SIZE[len(data)]]
     return [_SCHEMA if name == _SCHEMA.name else Guess(name, "look like numbers") for name in names]
 
 

@@ -145,7 +145,21 @@ class Case:
 
     def is_moving(self, partition: PartitionEvidence) -> bool:
         has_moved = len(partition.commits) > (0 if self.knows_commits else 1)
-        return has_moved and not self.lasted(self.idle_ms(partition))
+        return has_moved and not self.lasted(self.idle_ms(partition)) and not self.was_reset(partition)
+
+    def was_reset(self, partition: PartitionEvidence) -> bool:
+        """Return whether the last commit came from a tool, while no member or other consumer was reading."""
+        if self.members or not partition.commits or self.evidence.is_share:
+            return False
+        commit_ms, changes = partition.commits[-1][0], self.evidence.changes
+        left_ms = changes[-1].at_ms if changes else 0
+        if commit_ms <= left_ms:
+            return False
+        if not (partition.sees_fetches and self.knows_commits):
+            return bool(changes) and sum(at_ms > left_ms for at_ms, _ in partition.commits) == 1
+        # A consumer that assigns partitions itself commits without being a member, but it fetches.
+        since_ms = max(left_ms, commit_ms - limits.MIN_DURATION_MS)
+        return not any(reader.is_open or reader.last_ms > since_ms for reader in partition.readers)
 
     def readers(self, partition: PartitionEvidence, member: GroupMember | Change) -> list[Reader]:
         """Return the connections that may be a member's, since a Fetch names no group."""

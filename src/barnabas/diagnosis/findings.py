@@ -1,8 +1,8 @@
 """The result of a diagnosis, and its forms as text and JSON."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, fields
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, fields, replace
 from enum import StrEnum, auto
 from typing import Any, Final
 
@@ -61,6 +61,7 @@ class Finding:
         also_fits: other causes that the evidence does not rule out.
         member: a member id.
         record: the one at `offset`, with its key and value cut short.
+        next_records: instead of `record`, that of each partition, if the evidence singles out none.
     """
 
     cause: Cause
@@ -74,27 +75,27 @@ class Finding:
     member: str | None = None
     client_id: str | None = None
     record: ConsumedRecord | None = None
+    next_records: Sequence[ConsumedRecord] = ()
     severity: Severity = Severity.PROBLEM
 
     @property
     def details(self) -> list[str]:
-        lines = list(self.evidence)
-        if record := self.record:
-            lines.insert(
-                0, f"Record {record.offset}: key {_quoted(record.key)}, value {_quoted(record.value)}"
-            )
+        lines = [f"Record {self.record.offset}: {_content(self.record)}"] if self.record else []
+        lines += [
+            f"{one.topic}-{one.partition} offset {one.offset}: {_content(one)}" for one in self.next_records
+        ]
+        lines += self.evidence
         if self.also_fits:
             lines.append(f"The evidence also fits: {', '.join(self.also_fits)}.")
         return lines
 
     def as_json(self) -> dict[str, Any]:
         document = {field.name: getattr(self, field.name) for field in fields(self)}
-        if record := self.record:
-            document["record"] = {
-                "timestamp_ms": record.timestamp_ms,
-                "key": _text(record.key),
-                "value": _text(record.value),
-            }
+        document["record"] = self.record and _record_json(self.record)
+        document["next_records"] = [
+            {"topic": one.topic, "partition": one.partition, "offset": one.offset} | _record_json(one)
+            for one in self.next_records
+        ]
         return document
 
 
@@ -114,6 +115,18 @@ class Diagnosis:
     @property
     def problems(self) -> list[Finding]:
         return [finding for finding in self.findings if finding.severity is Severity.PROBLEM]
+
+    def with_records(self, shown: Callable[[ConsumedRecord], ConsumedRecord]) -> "Diagnosis":
+        """Return the diagnosis with `shown` applied to each record of its findings."""
+        findings = [
+            replace(
+                finding,
+                record=finding.record and shown(finding.record),
+                next_records=list(map(shown, finding.next_records)),
+            )
+            for finding in self.findings
+        ]
+        return replace(self, findings=findings)
 
     def abridged(self) -> tuple[list[Finding], list[str]]:
         """Return the first few findings of each cause, and sentences that count the others."""
@@ -149,6 +162,14 @@ def duration(ms: float) -> str:
 
 def some(names: Sequence[str]) -> str:
     return ", ".join(names[:5]) + (f" and {len(names) - 5:,} more" if len(names) > 5 else "")
+
+
+def _content(record: ConsumedRecord) -> str:
+    return f"key {_quoted(record.key)}, value {_quoted(record.value)}"
+
+
+def _record_json(record: ConsumedRecord) -> dict[str, Any]:
+    return {"timestamp_ms": record.timestamp_ms, "key": _text(record.key), "value": _text(record.value)}
 
 
 def _text(data: bytes | None) -> str | None:

@@ -19,6 +19,7 @@ from barnabas.system.disk import Buffer
 RecordHeader = tuple[str, bytes | None]
 """A record header: key and value (KIP-82)."""
 
+_SAMPLED_RECORDS = 100
 RECORD_BYTES_MIN = 7
 """Length, attributes, two deltas, two null lengths and a header count, a byte each."""
 
@@ -49,11 +50,21 @@ def wrap_int64(value: int) -> int:
 
 
 def first_key_and_value(section: Buffer) -> tuple[bytes | None, bytes | None]:
-    """Return those of the first record in the uncompressed `section`, or raise DecodeError."""
-    size, position = decode_varint(section, 0, len(section))
-    record = bytes(section[: position + max(size, 0)])
-    (first,) = decode_records(record, records_count=1, base_offset=0, base_timestamp=0)
-    return first.key, first.value
+    """Return the first key and the first value in the uncompressed `section`, or raise DecodeError.
+
+    It looks at the first _SAMPLED_RECORDS records, and returns None for a part that they all lack.
+    """
+    key, value, start = None, None, 0
+    for _ in range(_SAMPLED_RECORDS):
+        size, position = decode_varint(section, start, len(section))
+        end = position + max(size, 0)
+        (record,) = decode_records(
+            bytes(section[start:end]), records_count=1, base_offset=0, base_timestamp=0
+        )
+        key, value, start = key or record.key, value or record.value, end
+        if (key and value) or end >= len(section):
+            break
+    return key, value
 
 
 def decode_records(  # noqa: PLR0912 - one-byte varints are inlined: a batch holds thousands of records

@@ -4,7 +4,8 @@ import base64
 import http.client
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
@@ -75,10 +76,8 @@ class RegistryClient:
 
     def _get(self, path: str) -> tuple[int, Schema]:
         document = self.request("GET", path)
-        try:
+        with parsing_response():
             return member(document, "id", int, 0), Schema.from_json(document)
-        except ValueError as error:
-            raise RegistryError(Code.INTERNAL, f"the registry's response is malformed: {error}") from None
 
     def _resolve(self, schema: Schema) -> Bundle:
         return resolve(schema, lambda name, number: self._get(f"{_versions(name)}/{number}?deleted=true")[1])
@@ -112,8 +111,21 @@ class RegistryClient:
         return int(document["id"])
 
 
+@contextmanager
+def parsing_response() -> Iterator[None]:
+    """Turn a ValueError about a response's content into RegistryError."""
+    try:
+        yield
+    except ValueError as error:
+        raise RegistryError(Code.INTERNAL, f"the registry's response is malformed: {error}") from None
+
+
+def quoted_subject(subject: str) -> str:
+    return quote(subject, safe="", errors="replace")
+
+
 def _versions(subject: str) -> str:
-    return f"/subjects/{quote(subject, safe='', errors='replace')}/versions"
+    return f"/subjects/{quoted_subject(subject)}/versions"
 
 
 def read_schema(path: Path) -> Schema:

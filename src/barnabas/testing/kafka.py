@@ -889,7 +889,9 @@ class KafkaBase:
         if for_java:
             variables["JAVA_TOOL_OPTIONS"] = f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} {for_java}".lstrip()
         if self._has_registry:
-            variables["SCHEMA_REGISTRY_URL"] = self.schema_registry_url
+            variables["SCHEMA_REGISTRY_URL"] = variables["BARNABAS_SCHEMA_REGISTRY"] = (
+                self.schema_registry_url
+            )
         return variables
 
     @property

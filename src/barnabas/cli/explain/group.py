@@ -7,15 +7,18 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import click
 
 from barnabas.base.quantities import counted
+from barnabas.cli.explain.records import with_decoded_records
 from barnabas.cli.group_status import check_option, exit_by
 from barnabas.cli.options import Bootstrap, Duration, GroupName, bootstrap_option, connect, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.schema_options import chosen_decoder, decoding_options
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
@@ -31,6 +34,7 @@ from barnabas.diagnosis.verdict import diagnose
 
 _DEADLINE_S = 13.0
 _REQUEST_TIMEOUT_S = 3.0
+_DECODING_S = 1.0
 _INTERVAL_S = 0.5
 _UP_TO_A_DAY = Duration("s", click.IntRange(0, 86_400))
 
@@ -103,6 +107,7 @@ def _delay_ms(context: click.Context, parameter: click.Parameter, text: str | No
     help="How long records may wait, such as 90s, 26h or never.  [default: the broker's group.max.delay]",
 )  # fmt: skip
 @check_option
+@decoding_options
 @bootstrap_option
 @output_option
 def explain_group(
@@ -115,6 +120,7 @@ def explain_group(
     watch_s: float | None = None,
     max_delay_ms: float | None = None,
     check: bool = False,
+    **decoding: Any,
 ) -> None:
     """Explain why GROUP gets no records or makes no progress. Without GROUP, rank all groups.
 
@@ -122,7 +128,7 @@ def explain_group(
     problem comes with its evidence and a next step. Brokers on this machine also report the group's fetches,
     rebalances and errors. With any other broker, including Apache Kafka, the command watches the group for 10
     seconds and names what it could not see. For one group, it ends within 15 seconds plus --watch, whatever
-    --timeout is.
+    --timeout is. Records are decoded with the options of `consume`.
 
     \b
     Examples:
@@ -131,6 +137,7 @@ def explain_group(
       barnabas explain group billing --watch 150 --max-delay 30m
       barnabas explain group billing --min-duration 10 --output json
     """
+    decoder = chosen_decoder(_DECODING_S, **decoding)
     cluster = connect(bootstrap_server, min(timeout, _DEADLINE_S - _REQUEST_TIMEOUT_S))
     cluster.timeout_s = min(timeout, _REQUEST_TIMEOUT_S)
     watch_ms = round(min(WATCH_MS, min_duration * 1000) if watch_s is None else watch_s * 1000)
@@ -138,7 +145,10 @@ def explain_group(
     def judge(evidence: Evidence) -> Diagnosis:
         if max_delay_ms is not None:
             evidence.max_delay_ms = max_delay_ms
-        return diagnose(evidence, round(min_duration * 1000))
+        diagnosis = diagnose(evidence, round(min_duration * 1000))
+        if group is None and output != "json":  # the ranking shows no records
+            return diagnosis
+        return with_decoded_records(diagnosis, decoder, partial(connect, bootstrap_server, _DECODING_S))
 
     statuses: Sequence[Status | None]
     if group is None:

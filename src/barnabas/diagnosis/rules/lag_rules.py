@@ -65,7 +65,7 @@ def falling_behind(
     """Yield a finding for each member that falls behind in a topic, over all its partitions there."""
     by_member = defaultdict(list)
     for partition in partitions:
-        if partition.ends:
+        if partition.ends and not case.was_reset(partition):
             owner = None if case.evidence.is_share else case.owners.get(partition.key)
             by_member[partition.topic, owner and owner.member_id].append(partition)
     window_ms = case.trend_ms

@@ -3,15 +3,22 @@
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 from barnabas.base.quantities import counted
 from barnabas.client.groups import GroupMember
+from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, name_of
 from barnabas.diagnosis.evidence import PartitionEvidence
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules import commit_rules, fetch_rules, network_rules
 from barnabas.diagnosis.rules.judgement import Doubt, Judgement, joined
 from barnabas.diagnosis.rules.pace import Pace, delay_ms, pace_of, seen_commits
+
+_ONLY_IT_KNOWS: Final = (
+    "One record can hold up all of a member's partitions, and only the consumer knows which it is."
+)
+_RECORDS_MAX: Final = 12
 
 
 def of_members(case: Case, partitions: Sequence[PartitionEvidence], *, members_change: bool) -> Judgement:
@@ -28,7 +35,7 @@ def of_members(case: Case, partitions: Sequence[PartitionEvidence], *, members_c
             parts.append(Judgement([undelivered]))
         elif loop := next(filter(None, loops), None):
             waiting = [partition for partition in owned if case.waits(partition)]
-            parts.append(Judgement([_with_other_records(case, loop, waiting)]))
+            parts.append(Judgement([_with_other_records(case, loop, waiting, is_singled_out=True)]))
         elif owner := case.owners.get(owned[0].key):
             skipped = {partition.key for partition in owned if _was_skipped(case, owner, partition)}
             waiting = [one for one in owned if case.waits(one) and one.key not in skipped]
@@ -59,7 +66,8 @@ def _of_member(
     is_moving = any(map(case.is_moving, owned))
     caught_up_ms = _caught_up_ms(case, owned, waiting)
     found = []
-    for partition in _likeliest_first(case, waiting):
+    suspect = _suspect(case, owned, waiting)
+    for partition in sorted(waiting, key=lambda partition: partition is not suspect):
         pace, silent_ms = member_pace, min(idle_ms, case.stuck_ms(partition))
         # A member with nothing else to do has left this partition behind, so its other commits are no excuse.
         is_left_behind = case.lasted(case.stuck_ms(partition) - caught_up_ms)
@@ -86,7 +94,8 @@ def _of_member(
     )
     if is_moving:
         waiting = [partition for partition in waiting if partition.key not in judgement.on_time]
-    judgement.findings.append(_with_other_records(case, first, waiting))
+    is_singled_out = suspect is not None and suspect.key == (first.topic, first.partition)
+    judgement.findings.append(_with_other_records(case, first, waiting, is_singled_out=is_singled_out))
     return judgement
 
 
@@ -125,14 +134,23 @@ def _caught_up_ms(
     return case.since(commits[0][0])
 
 
-def _likeliest_first(case: Case, waiting: Sequence[PartitionEvidence]) -> Sequence[PartitionEvidence]:
-    """Put the oldest record first, unless the member was working through another partition meanwhile."""
-    oldest, latest = waiting[0], min(waiting, key=case.idle_ms)
-    passed_ms = min(case.idle_ms(oldest), _age(case, oldest))
-    commits = [at_ms for at_ms, _ in seen_commits(case, latest) if case.since(at_ms) < passed_ms]
-    if len(commits) < 2 or _age(case, latest) < case.since(commits[-2]):
-        return waiting
-    return [latest, *(partition for partition in waiting if partition is not latest)]
+def _suspect(
+    case: Case, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+) -> PartitionEvidence | None:
+    """Return the partition whose next record the member came to last, if the evidence singles one out.
+
+    Args:
+        waiting: the oldest record first.
+    """
+    if len(waiting) == 1:
+        return waiting[0]
+    latest, *others = sorted(owned, key=case.idle_ms)
+    idle_ms = case.idle_ms(latest)
+    if _age(case, waiting[1]) + limits.SAME_MOMENT_MS < _age(case, waiting[0]) <= idle_ms:
+        return waiting[0]  # it had caught up, and this record arrived alone
+    is_only_latest = seen_commits(case, latest) and idle_ms < case.idle_ms(others[0])
+    # A member reads on in the partition that it has just committed, if a record is there.
+    return latest if is_only_latest and latest in waiting and _age(case, latest) >= idle_ms else None
 
 
 def _with_pace(finding: Finding, pace: Pace | None) -> Finding:
@@ -155,8 +173,10 @@ def _undecided(case: Case, member: GroupMember, finding: Finding) -> Finding:
     )
 
 
-def _with_other_records(case: Case, finding: Finding, waiting: Sequence[PartitionEvidence]) -> Finding:
-    """Add the member's other waiting records, and take back the claim that one record is to blame."""
+def _with_other_records(
+    case: Case, finding: Finding, waiting: Sequence[PartitionEvidence], *, is_singled_out: bool
+) -> Finding:
+    """Add the member's other waiting records. Of a stalled member, blame one only if it `is_singled_out`."""
     others = [
         f"{partition.name} offset {partition.next_offset}"
         for partition in waiting
@@ -167,13 +187,27 @@ def _with_other_records(case: Case, finding: Finding, waiting: Sequence[Partitio
     text = f"Records also wait at {some(others)}, the oldest first."
     if finding.cause is Cause.OPEN_TRANSACTION:
         return replace(finding, evidence=[*finding.evidence, text])
-    text += " One record can hold up all of a member's partitions, and only the consumer knows which it is."
-    summary = finding.summary
-    if finding.cause is Cause.STALLED and finding.severity is Severity.PROBLEM:
-        summary = (
-            f"{case.name} is stuck: member {finding.client_id or finding.member} commits nothing in "
-            f"{counted(len(others) + 1, 'partition')}, where records have waited for up to "
-            f"{duration(case.waiting_ms(waiting[0]))}. Look first at {finding.topic}-{finding.partition} "
-            f"offset {finding.offset}."
-        )
-    return replace(finding, summary=summary, evidence=[*finding.evidence, text])
+    if finding.cause is not Cause.STALLED or finding.severity is not Severity.PROBLEM:
+        return replace(finding, evidence=[*finding.evidence, f"{text} {_ONLY_IT_KNOWS}"])
+    summary = (
+        f"{case.name} is stuck: member {finding.client_id or finding.member} commits nothing in "
+        f"{counted(len(others) + 1, 'partition')}, where records have waited for up to "
+        f"{duration(case.waiting_ms(waiting[0]))}."
+    )
+    if is_singled_out:
+        summary += f" Look first at {finding.topic}-{finding.partition} offset {finding.offset}."
+        return replace(finding, summary=summary, evidence=[*finding.evidence, f"{text} {_ONLY_IT_KNOWS}"])
+    alike = sorted(waiting, key=lambda partition: partition.key)
+    places = some([f"{partition.name} offset {partition.next_offset}" for partition in alike])
+    return replace(
+        finding,
+        summary=summary,
+        # The first line is about the finding's own partition.
+        evidence=[f"Its next records are at {places}. {_ONLY_IT_KNOWS}", *finding.evidence[1:]],
+        next_step="Look in that consumer's log or thread dump for the record that it is working on.",
+        topic=finding.topic if len({partition.topic for partition in alike}) == 1 else None,
+        partition=None,
+        offset=None,
+        record=None,
+        next_records=[partition.record for partition in alike if partition.record][:_RECORDS_MAX],
+    )

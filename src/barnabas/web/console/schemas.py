@@ -3,7 +3,6 @@
 They read the `_schemas` topic as the user, so they also work when the registry runs on another broker.
 """
 
-import difflib
 import time
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
@@ -12,11 +11,11 @@ from barnabas.client.errors import ClientError
 from barnabas.client.key_formats import KEY_FORMATS, Guess, KeyFormat, likely_formats
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.registry import editing, serde
+from barnabas.registry.difference import difference, shown_text
 from barnabas.registry.errors import Code, DataError, RegistryError
 from barnabas.registry.formats import Parsed, Style, missing_packages
 from barnabas.registry.model import PROTOBUF, Version
 from barnabas.registry.state import State
-from barnabas.web.console import formats
 from barnabas.web.console.access import TIMEOUT_S, UserCluster
 from barnabas.web.console.visit import InputError, Row, Visit
 
@@ -24,10 +23,6 @@ if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
 
 DECODE_BYTES_MAX = 1 << 20
-_DIFF_LINES_MAX = 1000
-"""Limits the differing part of two schemas, because difflib can take quadratic time or more."""
-
-_CONTEXT_LINES = 3
 
 
 def _state(visit: Visit) -> State:
@@ -70,41 +65,12 @@ def subject(visit: Visit) -> Row:
     return {
         "versions": visit.table("versions", map(_row, versions), "-version"),
         "shown": shown,
-        "text": _text(shown),
+        "text": shown_text(shown.schema),
         "other": other,
-        "difference": _difference(_lines(other), _lines(shown)) if other else [],
+        "difference": difference(other.schema, shown.schema) if other else [],
         "level": state.config(name)["compatibilityLevel"],
         "mode": state.mode(name),
     }
-
-
-def _text(version: Version) -> str:
-    data = version.schema.text.replace("\r\n", "\n").strip().encode(errors="backslashreplace")
-    return formats.payload(data, "text" if version.schema.type == PROTOBUF else "json")
-
-
-def _lines(version: Version) -> list[str]:
-    schema = version.schema
-    extras = [f"reference {one.name}: {one.subject}, version {one.version}" for one in schema.references]
-    extras += [
-        f"{name}: {text}"
-        for name, text in (("metadata", schema.metadata), ("rule set", schema.rule_set))
-        if text
-    ]
-    return _text(version).splitlines() + extras
-
-
-def _difference(old: list[str], new: list[str]) -> list[str]:
-    """Return the lines of a unified diff, without its header."""
-    for _ in range(2):  # drop what is equal at the end, then at the start
-        old, new = old[::-1], new[::-1]
-        pairs = enumerate(zip(old, new, strict=False))
-        same = next((at for at, (one, other) in pairs if one != other), min(len(old), len(new)))
-        old, new = (lines[max(same - _CONTEXT_LINES, 0) :] for lines in (old, new))
-    if max(len(old), len(new)) > _DIFF_LINES_MAX:
-        return [f"@@ The versions differ over more than {_DIFF_LINES_MAX:,} lines."]
-    lines = list(difflib.unified_diff(old, new, n=_CONTEXT_LINES))[3:]
-    return ["@@" if line.startswith("@@") else line for line in lines]
 
 
 class _Schemas:
