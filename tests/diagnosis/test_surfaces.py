@@ -259,7 +259,7 @@ def test_the_commands_put_a_stuck_group_first_until_its_delay_is_raised(broker):
         with Consumer(broker.confluent_config | {"group.id": name}) as consumer:
             consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
     commands = [("explain", "group"), ("groups", "list"), ("groups", "describe")]
-    assert [invoke(broker, *one, "--check").exit_code for one in commands] == [0] * 3
+    assert [invoke(broker, *one, "--check").exit_code for one in commands] == [4] * 3  # no consumer has run
     assert set_delays(broker, "other=never,night*=1s").exit_code == 0
     poll(lambda: invoke(broker, "explain", "group", "nightly", "--check").exit_code, (3).__eq__, "stuck")
     assert [invoke(broker, *one, "--check").exit_code for one in commands] == [3] * 3

@@ -214,13 +214,47 @@ def test_without_a_minimum_duration_the_pace_is_ignored():
     assert verdict(evidence(**commits(350, 230, 1)), 0) == "stuck stalled!"
 
 
-def test_a_member_with_six_partitions_gets_one_finding_with_its_oldest_record():
+def test_a_member_with_six_partitions_gets_one_finding_that_lists_their_next_records_alike():
     blocked = {"commits": trail((60, 10), (55, 20)), "ends": trail((60, 10), (55, 20), (50, 50))}
     made = with_partitions(*(blocked | {"record": record(20, age_s)} for age_s in (51, 52, 51, 53, 54, 52)))
     (finding,) = diagnose(made).problems
-    assert (finding.partition, finding.offset) == (4, 20)
+    assert (finding.partition, finding.offset, finding.record, len(finding.next_records)) == (
+        None,
+        None,
+        None,
+        6,
+    )
+    assert "Look first" not in finding.summary
     assert "6 partitions" in finding.summary
     assert "stuck at" not in finding.summary
+
+
+def test_the_record_after_the_latest_commit_is_named_although_another_is_older():
+    ends = {"ends": trail((200, 10), (100, 50))}
+    blocked = ends | {"commits": trail((70, 18), (65, 19), (60, 20)), "record": record(20, 101)}
+    earlier = ends | {"commits": trail((72, 18), (67, 19), (62, 20)), "record": record(20, 104)}
+    (finding,) = diagnose(with_partitions(blocked, earlier)).problems
+    assert "Look first at t-0 offset 20" in finding.summary
+
+
+def test_a_record_that_arrived_alone_after_the_member_had_caught_up_is_named():
+    def arrived(seconds):
+        return {
+            "commits": trail((205, 19), (200, 20)),
+            "ends": trail((206, 19), (201, 20), (seconds, 50)),
+            "record": record(20, seconds),
+        }
+
+    (finding,) = diagnose(with_partitions(arrived(80), arrived(120))).problems
+    assert "Look first at t-1 offset 20" in finding.summary
+
+
+def test_a_reset_is_no_progress_but_the_same_commits_of_a_consumer_without_membership_are():
+    left = {"members": (), "state": "Empty", "changes": [change(900, "joined"), change(58, "left")]}
+    moved = flow(lambda at_s: 100 + 10 * at_s, lambda _: 20) | {"commits": trail((60, 19), (2, 20))}
+    closed = replace(READ_ALL, is_open=False, last_ms=ago(59))
+    assert verdict(evidence(**left, **moved, readers=[closed])) == "unknown"
+    assert verdict(evidence(**left, **moved, readers=[READ_ALL])) == "behind falling_behind!"
 
 
 def test_a_backlog_waits_its_turn_and_is_not_blamed_when_the_member_blocks():
