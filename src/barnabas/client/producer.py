@@ -325,7 +325,8 @@ class Producer:
         if code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
             self._delivered(batch, result.base_offset)
             return
-        error = BrokerError(code, f"{self._topic}-{batch.partition}", result.error_message)
+        reasons = [result.error_message, *(one.batch_index_error_message for one in result.record_errors[:1])]
+        error = BrokerError(code, f"{self._topic}-{batch.partition}", ": ".join(filter(None, reasons)))
         follows = code in _REQUEUED and (self._failed or batch.tries == 0)
         if not (error.retriable or follows):
             raise error
