@@ -200,7 +200,8 @@ def _awaited(group: object, timeline: Timeline) -> Row:
     since_ms = group.state_since_ms
     if since_ms >= 0:
         since_ms = timeline.steady_of(since_ms) + timeline.stepped_ms()
-    return {"awaited": awaited, "state_since_ms": since_ms}
+    timeout_ms = max((member.session_timeout_ms for member in group.members.values()), default=0)
+    return {"awaited": awaited, "state_since_ms": since_ms, "session_timeout_ms": timeout_ms}
 
 
 def _silent(services: Services, shard: GroupShard, group_id: str) -> Iterator[tuple[str, int, int]]:
