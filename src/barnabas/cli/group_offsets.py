@@ -26,10 +26,11 @@ from barnabas.cli.options import (
 )
 from barnabas.cli.output import Column, print_json, print_line, print_table
 from barnabas.cli.root import CommandFailed
-from barnabas.client import admin, groups, share_groups
+from barnabas.client import admin, groups, offset_reset, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import TopicPartition
+from barnabas.diagnosis.sessions import session_notice
 
 
 class TopicPartitions(ParamType):
@@ -120,14 +121,17 @@ def reset_offsets(
     with connect(bootstrap_server, timeout) as cluster:
         info = _find(cluster, group)
         share = share or (info is not None and info.kind == "share")
-        committed = _offsets(cluster, group, is_share=share)
+        committed = offset_reset.current_offsets(cluster, group, is_share=share)
         wanted = list(committed) if all_topics else _partitions_of(cluster, topics)
         changes = _changes(cluster, wanted, committed, strategy, value)
         if execute:
             if info is not None and info.is_active:
-                raise CommandFailed(f"group {group} is {info.state}: it has members, stop them first")
-            store = share_groups.reset_share_offsets if share else groups.commit_offsets
-            store(cluster, group, {partition: new for partition, (_, new) in changes.items()})
+                notice = session_notice(cluster, info)
+                raise CommandFailed(
+                    f"group {group} is {info.state}: it has members, stop them first. {notice}"
+                )
+            offsets = {partition: new for partition, (_, new) in changes.items()}
+            offset_reset.reset_offsets(cluster, group, offsets, is_share=share)
     _print_changes(group, changes, is_done=execute, output=output)
 
 
@@ -138,12 +142,6 @@ def _find(cluster: Cluster, group: str) -> groups.GroupInfo | None:
         if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
             raise
         return None
-
-
-def _offsets(cluster: Cluster, group: str, *, is_share: bool) -> Mapping[TopicPartition, int | None]:
-    if is_share:
-        return {key: one.start_offset for key, one in share_groups.share_offsets(cluster, group).items()}
-    return groups.committed_offsets(cluster, group)
 
 
 def _partitions_of(
@@ -270,7 +268,7 @@ def delete_offsets(
         is_share = (info := _find(cluster, group)) is not None and info.kind == "share"
         if is_share and any(numbers for _, numbers in topics):
             raise click.UsageError("the offsets of a share group are deleted for whole topics only")
-        committed = _offsets(cluster, group, is_share=is_share)
+        committed = offset_reset.current_offsets(cluster, group, is_share=is_share)
         wanted = [
             (name, number)
             for name, numbers in topics
