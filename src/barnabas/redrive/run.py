@@ -41,7 +41,7 @@ from barnabas.security.resources import Operation
 NO_ORIGIN: Final = "?"
 _NAMES_NO_ORIGIN: Final = "no header names its origin; choose a topic to send it to"
 SENT_BEFORE: Final = "Its record was sent before."
-_MAYBE_SENT_BEFORE: Final = "Its record may have been sent before."
+MAYBE_SENT_BEFORE: Final = "Its record may have been sent before."
 CHUNK_LETTERS: Final = 1000
 _CHUNK_BYTES: Final = 16 << 20
 _NAMES_MAX: Final = 1000
@@ -521,7 +521,7 @@ def prepare_letter(
         except ChoiceNeededError as error:
             if error.option != "again":
                 raise
-            warnings = [_MAYBE_SENT_BEFORE]
+            warnings = [MAYBE_SENT_BEFORE]
     raise ClientError("the letter is not committed")
 
 
