@@ -4,6 +4,7 @@ A job holds only what its page shows. The progress that a later redrive continue
 """
 
 import logging
+import secrets
 import threading
 from collections.abc import Callable
 from copy import deepcopy
@@ -11,6 +12,7 @@ from typing import Literal
 
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
+from barnabas.redrive.choices import ChoiceNeededError
 from barnabas.redrive.decision import Item
 from barnabas.redrive.run import Redrive, Tally
 
@@ -40,16 +42,19 @@ class Job:
 
     Attributes:
         owner: the session that started it. Only that session sees it, and it stops when that ends.
+        id: distinguishes it from the topic's other jobs.
+        needed_option: the `option` of the ChoiceNeededError that stopped it, or "".
     """
 
     def __init__(self, owner: str, offsets: int) -> None:
         self.owner, self.offsets = owner, offsets
+        self.id = secrets.token_hex(8)
         self.state: Literal["running", "finished", "stopped", "failed"] = "running"
         self.must_stop = False
         self.tally = Tally()
         self.failures: list[dict[str, object]] = []
         self.reported: list[dict[str, object]] = []
-        self.reason = ""
+        self.reason = self.needed_option = ""
         self.in_flight: tuple[int, range] | None = None
 
     def run(self, cluster: Cluster, redrive: Redrive, has_session: Callable[[], bool]) -> None:
@@ -65,6 +70,8 @@ class Job:
                     if self.must_stop or not has_session():
                         break
             state = "finished" if redrive.tally.offsets == self.offsets else "stopped"
+        except ChoiceNeededError as error:
+            state, self.reason, self.needed_option = "stopped", error.reason, error.option
         except ClientError as error:
             self.reason = str(error)
         except Exception:

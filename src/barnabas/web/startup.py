@@ -40,11 +40,10 @@ def start_web(
     try:
         if console is not None:
             host = console[0] or "localhost"
-            target = _target(settings, broker, host, "console")
+            console_target = _target(settings, broker, host, "console")
             is_read_only = settings.boolean("console.read.only")
             _check_exposure(broker, host, "console", "read" if is_read_only else "read, write and delete")
-            target |= {"is_read_only": is_read_only, **_protobuf_options(settings)}
-            process.add_console((host, console[1]), target)
+            console_target |= {"is_read_only": is_read_only, **_protobuf_options(settings)}
         if registry is not None:
             host = registry[0] or "localhost"
             target = _target(settings, broker, host, "schema.registry", registry_listener)
@@ -53,6 +52,9 @@ def start_web(
             options = {"target": target, "replicas": replicas, "is_on_loopback": _is_loopback(host)}
             options["history"] = history_of(broker.image)
             process.add_registry((host, registry[1]), options)
+        if console is not None:  # last, because it shows the port that the registry has bound
+            console_target["registry_address"] = process.registry
+            process.add_console((console[0] or "localhost", console[1]), console_target)
     except MetricsError:
         process.stop()
         raise

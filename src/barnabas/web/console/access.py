@@ -29,6 +29,7 @@ class Target:
         trusted: PEM certificates that verify other brokers; None uses the system's.
         mechanisms: empty if the broker needs no login.
         protobuf_messages: TOPIC, or TOPIC:key -> the message that its values or keys are shown as.
+        registry_address: the host and port on which this broker serves the schema registry, if it does.
     """
 
     node_id: int
@@ -41,6 +42,7 @@ class Target:
     is_read_only: bool = False
     protobuf_paths: Sequence[str] = ()
     protobuf_messages: Mapping[str, str] = field(default_factory=dict)
+    registry_address: tuple[str, int] | None = None
 
     def allows_host(self, header: str) -> bool:
         """Whether a Host header is localhost, an allowed name or any IP address (safe from DNS rebinding)."""

@@ -2,7 +2,7 @@
 
 import secrets
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from importlib.resources import files
@@ -22,6 +22,7 @@ from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.diagnosis.statuses import GroupStatuses
 from barnabas.diagnosis.watches import Diagnoses
 from barnabas.net.local_client import CommandError, NoBrokerError
+from barnabas.redrive.choices import ChoiceNeededError
 from barnabas.registry.errors import RegistryError
 from barnabas.registry.formats import Parser
 from barnabas.registry.store import Store
@@ -37,12 +38,15 @@ from barnabas.web.console import (
     records,
     redrive,
     resend,
+    reset,
     schemas,
     topics,
 )
 from barnabas.web.console.access import Target, UserCluster
+from barnabas.web.console.choices import choice_text
 from barnabas.web.console.download import DOWNLOADS_MAX, Download
 from barnabas.web.console.history import Activity
+from barnabas.web.console.previews import Fact, PreviewNeededError, require_unchanged
 from barnabas.web.console.protos import Protos
 from barnabas.web.console.submissions import Outcome, Submissions
 from barnabas.web.console.visit import PAGE_ROWS, Console, InputError, Row, Table, Visit, url
@@ -71,12 +75,29 @@ class Page:
         section: its navigation entry.
         view: returns the template's variables. After an error only the template's `controls` block is shown.
         submit: handles a POST and returns the redirect URL.
+        facts: reads again what the form showed, before `submit` may write; see `previews.py`.
     """
 
     template: str
     section: str = ""
     view: Callable[[Visit], Row | Response] = lambda _: {}
     submit: Callable[[Visit], str] | None = None
+    facts: Callable[[Visit], Iterable[Fact]] | None = None
+
+
+def _try_login(target: Target, credentials: Credentials) -> None:
+    with UserCluster(target, credentials) as cluster:
+        cluster.refresh([])
+
+
+def _has_lost_login(visit: Visit) -> bool:
+    """Whether this broker now refuses the session's credentials. Another broker's refusal proves nothing."""
+    try:
+        if visit.credentials is not None:
+            _try_login(visit.console.target, visit.credentials)
+    except ClientError as error:
+        return isinstance(error, LoginError)
+    return False
 
 
 def _log_in(visit: Visit) -> str:
@@ -84,8 +105,7 @@ def _log_in(visit: Visit) -> str:
     mechanism = visit.choice("mechanism", *target.mechanisms)
     user = "" if mechanism == OAUTHBEARER else visit.text("user")
     credentials = Credentials(mechanism, user, secret, token=secret.strip)
-    with UserCluster(target, credentials) as cluster:
-        cluster.refresh([])
+    _try_login(target, credentials)
     visit.console.sessions.close(visit.token)
     visit.token = visit.console.sessions.open(credentials)
     wanted = visit.text("next")
@@ -102,22 +122,28 @@ PAGES: dict[str, Page] = {
     "/fetches": Page("fetches", "Fetches", fetches.fetches),
     "/explain": Page("explain", "Fetches", fetches.explain),
     "/topics": Page("topics", "Topics", topics.topics),
-    "/new-topic": Page("new_topic", "Topics", submit=topics.create),
+    "/new-topic": Page("new_topic", "Topics", topics.new_topic_form, topics.create, topics.cluster_facts),
     "/topic": Page("topic", "Topics", topics.topic),
-    "/topic-add-partitions": Page("add_partitions", "Topics", topics.partition_count, topics.add_partitions),
+    "/topic-add-partitions": Page(
+        "add_partitions", "Topics", topics.partitions_form, topics.add_partitions, topics.partition_facts
+    ),
     "/configs": Page("configs", "Topics", topics.topic_configs),
-    "/configs-change": Page("change_config", "Topics", topics.chosen_config, topics.change_config),
+    "/configs-change": Page(
+        "change_config", "Topics", topics.config_form, topics.change_config, topics.config_facts
+    ),
     "/records": Page("records", "Topics", records.records),
     "/record": Page("record", "Topics", records.record),
-    "/produce": Page("produce", "Topics", submit=topics.produce),
-    "/resend": Page("resend", "Topics", resend.form, resend.send),
-    "/redrive": Page("redrive", "Topics", redrive.preview, redrive.start),
-    "/redrive-progress": Page("redrive_progress", "Topics", redrive.progress, redrive.stop),
-    "/purge": Page("purge", "Topics", purge.preview_purge, purge.purge_records),
-    "/delete": Page("delete", "Topics", purge.preview_delete, purge.delete),
+    "/produce": Page("produce", "Topics", topics.produce_form, topics.produce, topics.produce_facts),
+    "/resend": Page("resend", "Topics", resend.form, resend.send, resend.facts),
+    "/redrive": Page("redrive", "Topics", redrive.preview, redrive.start, redrive.facts),
+    "/redrive-progress": Page(
+        "redrive_progress", "Topics", redrive.progress, redrive.stop, redrive.job_facts
+    ),
+    "/purge": Page("purge", "Topics", purge.preview_purge, purge.purge_records, purge.facts),
+    "/delete": Page("delete", "Topics", purge.preview_delete, purge.delete, purge.facts),
     "/groups": Page("groups", "Groups", groups.group_list),
     "/group": Page("group", "Groups", groups.group),
-    "/reset": Page("reset", "Groups", groups.preview_reset, groups.reset),
+    "/reset": Page("reset", "Groups", reset.preview, reset.apply, reset.facts),
     "/transactions": Page("transactions", "Transactions", groups.open_transactions),
     "/schemas": Page("schemas", "Schemas", schemas.subjects),
     "/subject": Page("subject", "Schemas", schemas.subject),
@@ -175,6 +201,7 @@ class _Site:
             target=console.target,
             random_id=secrets.token_urlsafe,
             RecordEncoder=schemas.RecordEncoder,
+            format_names=schemas.format_names,
         )
 
     async def serve(self, request: Request) -> Response:
@@ -234,30 +261,65 @@ class _Site:
         return download
 
     def _run(self, page: Page, visit: Visit, is_post: bool) -> Response:
-        if is_post and page.submit:
-            status, text = self._submissions.once(visit, partial(_submit, page.submit, visit))
-            if status == 303:
-                return RedirectResponse(text, status)
-            return self._render(page, visit, {"error": text}, status)
+        if not (is_post and page.submit):
+            return self._view(page, visit)
+        outcome = self._submissions.once(visit, partial(_submit, page.submit, page.facts, visit))
+        if outcome.status == 303:
+            return RedirectResponse(outcome.text, 303)
+        if outcome.status == 409:
+            again = Visit(self._console, visit.path, visit.query, visit.token)  # with nothing cached
+            again.form = visit.form
+            return self._view(page, again, refusal=outcome.text)
+        visit.shown = visit.form.get("shown", "")
+        return self._failed(page, visit, outcome)
+
+    def _view(self, page: Page, visit: Visit, refusal: str = "") -> Response:
+        """Build a page. `refusal` says why the submitted form gave this new preview."""
         try:
             with visit.cluster:
                 found = page.view(visit)
         except _FAILURES as error:
-            return self._render(page, visit, {"error": str(error)}, _status(error))
-        return found if isinstance(found, Response) else self._render(page, visit, found)
+            visit.form, visit.shown = {}, ""
+            return self._failed(page, visit, _failure(error), refusal)
+        if isinstance(found, Response):
+            return found
+        return self._render(page, visit, found | {"outdated": refusal}, 409 if refusal else 200)
+
+    def _failed(self, page: Page, visit: Visit, failure: Outcome, refusal: str = "") -> Response:
+        if failure.status == 403 and page.template != "login" and _has_lost_login(visit):
+            self._console.sessions.close(visit.token)
+            return RedirectResponse(url("/login", next=visit.link(), ended=1), 303)
+        variables = {"error": failure.text, "needed_field": failure.field, "outdated": refusal}
+        return self._render(page, visit, variables, failure.status)
 
     def _render(self, page: Page, visit: Visit, variables: Row, status: int = 200) -> Response:
         template = self._templates.get_template(f"{page.template}.html")
-        text = template.render({"visit": visit, "section": page.section, "error": None, **variables})
-        return HTMLResponse(text.encode(errors="backslashreplace"), status)
+        defaults = {
+            "visit": visit,
+            "section": page.section,
+            "error": None,
+            "needed_field": "",
+            "outdated": "",
+        }
+        return HTMLResponse(template.render(defaults | variables).encode(errors="backslashreplace"), status)
 
 
-def _submit(submit: Callable[[Visit], str], visit: Visit) -> Outcome:
+def _submit(
+    submit: Callable[[Visit], str], facts: Callable[[Visit], Iterable[Fact]] | None, visit: Visit
+) -> Outcome:
     try:
         with visit.cluster:
+            if facts is not None:
+                require_unchanged(visit, facts(visit))
             return Outcome(303, submit(visit))
     except _FAILURES as error:
-        return Outcome(_status(error), str(error))
+        return _failure(error)
+
+
+def _failure(error: Exception) -> Outcome:
+    if isinstance(error, ChoiceNeededError):
+        return Outcome(400, choice_text(error.reason, error.option), error.option)
+    return Outcome(_status(error), str(error))
 
 
 async def _read_form(request: Request) -> dict[str, str]:
@@ -275,6 +337,8 @@ async def _read_form(request: Request) -> dict[str, str]:
 
 
 def _status(error: Exception) -> int:
+    if isinstance(error, PreviewNeededError):
+        return 409
     if isinstance(error, RegistryError):
         return error.status
     if isinstance(error, BrokerError):

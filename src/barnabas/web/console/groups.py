@@ -1,4 +1,4 @@
-"""Groups of every type with their lag; offset resets; open transactions."""
+"""Groups of every type with their lag, and open transactions."""
 
 import time
 from collections import defaultdict
@@ -18,8 +18,7 @@ from barnabas.diagnosis.findings import Status
 from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.overview import rank
 from barnabas.web.console.history import Points
-from barnabas.web.console.offsets import seek
-from barnabas.web.console.visit import InputError, Row, Visit, integer, url
+from barnabas.web.console.visit import InputError, Row, Visit
 
 SORTED_GROUPS_MAX = 500
 """Each group's lag takes several requests, so a longer list measures only the page that is shown."""
@@ -28,7 +27,7 @@ _READERS_S = 3.0
 _READERS_RETRY_S = 0.5
 
 
-def _partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionInfo]:
+def known_partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionInfo]:
     found = []
     for name in {name for name, _ in keys}:
         with suppress(BrokerError):  # deleted, or hidden from this user
@@ -44,7 +43,7 @@ def _progress(
     if kind != "share":
         offsets.update(groups.committed_offsets(cluster, name))
     keys = {key for key in (*offsets, *assigned) if topic in (None, key[0])}
-    ends, rows = offsets_at(cluster, _partitions(cluster, keys)), []
+    ends, rows = offsets_at(cluster, known_partitions(cluster, keys)), []
     for key in sorted(keys):
         offset, end = offsets.get(key), ends.get(key)
         lag = (
@@ -162,6 +161,8 @@ def group(visit: Visit) -> Row:
     for row in rows:
         row["clients"] = ", ".join(owners[row["topic"], row["partition"]])
         row["lag_ms"] = _lag_ms(evidence, (row["topic"], row["partition"]))
+        partition = evidence.partitions.get((row["topic"], row["partition"]))
+        row["next_record"] = partition.record if partition else None
         by_topic[row["topic"]].append(row)
     topics = [
         {"topic": name, "partitions": len(some), "lag": _total(some)} for name, some in by_topic.items()
@@ -181,54 +182,6 @@ def group(visit: Visit) -> Row:
         "members": visit.table("members", members, "client"),
         "tasks": visit.table("tasks", members, "client"),
     }
-
-
-def preview_reset(visit: Visit) -> Row:
-    cluster = visit.cluster
-    info = groups.describe_group(cluster, visit.text("group"))
-    old = {
-        (row["topic"], row["partition"]): row["offset"]
-        for row in _progress(cluster, info.group_id, info.kind)
-    }
-    partitions = (
-        cluster.topic(visit.text("topic")).partitions
-        if visit.text("topic")
-        else _partitions(cluster, set(old))
-    )
-    new = seek(
-        cluster,
-        partitions,
-        visit.choice("position", "earliest", "latest", "offset", "time"),
-        visit.text("at"),
-    )
-    if len(new) < len(partitions):
-        raise ConnectionLostError("Some partitions are unavailable, so their new offsets are unknown.")
-    rows = [
-        {"topic": key[0], "partition": key[1], "old": old.get(key), "new": span.start, "lag": len(span)}
-        for key, span in new.items()
-    ]
-    return {
-        "info": info,
-        "changes": visit.table("changes", rows, "topic"),
-        "plan": " ".join(f"{name}:{number}:{span.start}" for (name, number), span in new.items()),
-    }
-
-
-def reset(visit: Visit) -> str:
-    """Commit exactly the previewed offsets, even if the log has grown; return the group page's URL."""
-    entries = [entry.split(":") for entry in visit.form.get("plan", "").split()]
-    if {len(entry) for entry in entries} != {3}:
-        raise InputError("Preview the reset first.")
-    plan = {
-        (name, integer(number, "A partition")): integer(offset, "An offset", bits=64)
-        for name, number, offset in entries
-    }
-    info = groups.describe_group(visit.cluster, visit.text("group"))
-    if info.is_active:
-        raise InputError("The group has members. Stop them before resetting its offsets.")
-    store = share_groups.reset_share_offsets if info.kind == "share" else groups.commit_offsets
-    store(visit.cluster, info.group_id, plan)
-    return url("/group", group=info.group_id)
 
 
 def open_transactions(visit: Visit) -> Row:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from barnabas.base.time_text import doubt_about, is_plausible_ms, parse_time_ms
 from barnabas.client.admin import EARLIEST, offsets_at
-from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
+from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.log_dirs import LogDirInfo, describe_log_dirs
@@ -66,19 +66,17 @@ def selection(visit: Visit) -> Selection:
     return Selection(partitions=[visit.number("partition")] if visit.text("partition") else [], **bounds)
 
 
-def plan_text(topic: TopicInfo, spans: Mapping[int, range]) -> str:
-    """Return the form field with which a preview passes its topic id and offsets to `planned`."""
-    entries = (f"{partition}:{one.start}:{one.stop}" for partition, one in spans.items() if one)
-    return " ".join([topic.topic_id.hex(), *entries])
+def plan_text(spans: Mapping[int, range]) -> str:
+    """Return the form field with which a preview passes its offsets to `planned`."""
+    return " ".join(f"{partition}:{one.start}:{one.stop}" for partition, one in spans.items() if one)
 
 
-def planned(visit: Visit) -> tuple[bytes, dict[int, range]]:
-    try:
-        topic_id, *entries = visit.form.get("plan", "").split()
-        numbers = ([integer(one, "The preview", bits=64) for one in entry.split(":")] for entry in entries)
-        return bytes.fromhex(topic_id), {partition: range(start, stop) for partition, start, stop in numbers}
-    except ValueError:
-        raise InputError("Open the preview first.") from None
+def planned(visit: Visit) -> dict[int, range]:
+    entries = [entry.split(":") for entry in visit.form.get("plan", "").split()]
+    if {len(entry) for entry in entries} != {3}:
+        raise InputError("Open the preview first.")
+    numbers = ([integer(one, "The preview", bits=64) for one in entry] for entry in entries)
+    return {partition: range(start, stop) for partition, start, stop in numbers}
 
 
 def timestamp_ms(text: str, warn: Callable[[str], None] | None = None) -> int:

@@ -11,6 +11,7 @@ from barnabas.client.key_formats import Guess
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.protocol.records import first_key_and_value
+from barnabas.protocol.varint import decode_varint
 from barnabas.redrive.dead_letters import BINARY_NUMBERS
 from barnabas.web.console.schemas import RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, Row, Visit
@@ -19,19 +20,27 @@ _FETCH_BYTES_MIN, _FETCH_BYTES_MAX = 128 << 10, 2 << 20
 _GUESSED_RECORD_BYTES = 100
 _FIRST_WINDOW = 4
 _WINDOW_GROWTH_MAX = 8
+_SAMPLES_MAX = 200
+"""Of each partition. It limits what a topic without keys costs."""
+
+
+def wanted_headers(visit: Visit) -> list[tuple[str, bytes | None]]:
+    """Return the header that the parameter `header` selects, with None for any value."""
+    name, equals, value = visit.text("header").partition("=")
+    return [(name, value.encode() if equals else None)] if name or equals else []
+
+
+def reads_committed(visit: Visit) -> bool:
+    return not visit.text("uncommitted")
 
 
 def wanted_records(visit: Visit) -> RecordFilter:
     """Return the filter for the parameters `whole_key`, `key`, `value` and `header`."""
-    headers = []
-    if visit.text("header"):
-        name, equals, value = visit.text("header").partition("=")
-        headers.append((name, value.encode() if equals else None))
     return RecordFilter(
         key=visit.text("whole_key").encode() or None,
         key_contains=visit.text("key").encode() or None,
         value_contains=visit.text("value").encode() or None,
-        headers=headers,
+        headers=wanted_headers(visit),
         number_headers=BINARY_NUMBERS,
         is_hex=visit.text("format") == "hex",
     )
@@ -72,12 +81,20 @@ class Scan:
         self.read_count = self.match_count = self.undecoded_count = 0
         self.is_cut_short = False
         self.encodings: set[tuple[str, Guess]] = set()
-        self._has_sample = False
+        self._unsampled = {"key", "value"}
+        self._samples_left = _SAMPLES_MAX
 
     def _sample(self, records: bytes | bytearray) -> None:
-        self._has_sample = True
-        for part, data in zip(("key", "value"), first_key_and_value(records), strict=True):
-            self.encodings.update((part, guess) for guess in self._decoder.missed_encodings(part, data))
+        """Guess the encodings from the first key and the first value, which any record may lack."""
+        position = 0
+        while self._unsampled and self._samples_left and position < len(records):
+            size, start = decode_varint(records, position, len(records))
+            pair = first_key_and_value(records[position : start + size])
+            for part, data in zip(("key", "value"), pair, strict=True):
+                if data and part in self._unsampled:
+                    self._unsampled.remove(part)
+                    self.encodings.update((part, one) for one in self._decoder.missed_encodings(part, data))
+            position, self._samples_left = start + size, self._samples_left - 1
 
     def _decode(self, record: ConsumedRecord, name: str) -> bytes | None:
         """Return the decoded "key" or "value", or None."""
@@ -96,8 +113,7 @@ class Scan:
         """Yield each match. Yield None after any other record and each fetch, so the caller can stop."""
 
         def skips(_partition: int, batch: BatchHeader, records: bytes | bytearray) -> bool:
-            if batch.records_count and not self._has_sample:
-                self._sample(records)
+            self._sample(records)
             searched = part_of(batch, offsets)
             if searched is None or not self._wanted.rules_out(batch, records):
                 return False
@@ -110,7 +126,7 @@ class Scan:
             self._visit.cluster,
             self._visit.text("topic"),
             {self._partition: offsets.start},
-            read_committed=bool(self._visit.text("committed")),
+            read_committed=reads_committed(self._visit),
             partition_bytes=min(
                 max(len(offsets) * _GUESSED_RECORD_BYTES, _FETCH_BYTES_MIN), _FETCH_BYTES_MAX
             ),

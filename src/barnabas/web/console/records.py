@@ -16,20 +16,19 @@ from barnabas.base.time_text import doubt_about
 from barnabas.client.admin import offsets_at
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord, Consumer
-from barnabas.client.errors import ClientError, ConnectionLostError
+from barnabas.client.errors import ConnectionLostError
 from barnabas.client.key_formats import KEY_FORMATS, Guess
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
-from barnabas.client.selection import read_record
-from barnabas.redrive.dead_letters import BINARY_NUMBERS, Letter, parse_letter
-from barnabas.redrive.progress import ProgressStore, default_group
-from barnabas.redrive.run import SENT_BEFORE, prepare_letter
+from barnabas.client.selection import held_back, held_back_text, read_record
+from barnabas.redrive.dead_letters import BINARY_NUMBERS, parse_letter
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.download import Download
 from barnabas.web.console.formats import moment
+from barnabas.web.console.letters import letter_status, own_headers
 from barnabas.web.console.offsets import bound_kind, offset_of, seek, timestamp_ms
-from barnabas.web.console.record_search import Scan, wanted_records
+from barnabas.web.console.record_search import Scan, reads_committed, wanted_records
 from barnabas.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, Row, Visit, integer
 
@@ -42,7 +41,6 @@ _HEADERS_MAX = 100
 _PREVIEW_HEADERS_MAX = 4
 _PREVIEW_HEADER_BYTES = 80
 _TRACE_BYTES = 64 << 10
-_STATUS_S = 2.0
 _END_SEARCH_S = 3.0
 _PREVIEW_DECODE_BYTES = 64 << 10
 _LAST_DATE_MS = 253_402_300_799_999
@@ -119,7 +117,7 @@ def _spans(
     """Return the offsets that can be within the bounds, of each partition that is available."""
 
     def seek_to(to: str, at: str) -> dict[int, range]:
-        found = seek(visit.cluster, partitions, to, at, committed=bool(visit.text("committed")))
+        found = seek(visit.cluster, partitions, to, at, committed=reads_committed(visit))
         if to == "offset" and all(offset_of(at) > span.stop for span in found.values()) and doubt_about(at):
             warn(f"No partition has reached offset {at}. If that is a time: {doubt_about(at)}.")
         return {number: span for (_, number), span in found.items()}
@@ -158,7 +156,7 @@ def _first_late_offsets(visit: Visit, spans: dict[int, range], time_ms: int) -> 
         visit.cluster,
         visit.text("topic"),
         {number: spans[number].start for number in stops},
-        read_committed=bool(visit.text("committed")),
+        read_committed=reads_committed(visit),
         partition_bytes=128 << 10,
     )
     records_left, deadline_s = SCAN_RECORDS_MAX, time.monotonic() + _END_SEARCH_S
@@ -217,12 +215,21 @@ def records(visit: Visit) -> Row | Response:
             "bounds": bounds._asdict(),
             "starts_at_offset": bounds.kind(bounds.at) == "offset",
             "warnings": warnings,
+            "held_back": _held_back(visit, list(found)),
             "stops_early": stops_early,
             "is_search": wanted.has_conditions,
             "searched_parts": wanted.searched_parts,
             "key_problem": _key_problem(visit),
         }
     )
+
+
+def _held_back(visit: Visit, partitions: Sequence[int]) -> list[str]:
+    """Return a text for each partition in which an open transaction keeps records off the page."""
+    if not reads_committed(visit):
+        return []
+    name = visit.text("topic")
+    return [held_back_text(name, *one) for one in held_back(visit.cluster, name, partitions).items()]
 
 
 def _step(visit: Visit, found: dict[int, range], wanted: RecordFilter, *, is_tail: bool) -> Row:
@@ -338,24 +345,6 @@ def record(visit: Visit) -> Row | Response:
             for part in ("key", "value")
             for guess in decoder.missed_encodings(part, getattr(found, part))
         ],
-        "letter": (letter := parse_letter(found)),
-        "status": _status(visit, found, letter) if letter.topic else "",
+        "letter": (letter := parse_letter(found, own_headers(visit))),
+        "status": letter_status(visit, found, letter).text if letter.topic else "",
     }
-
-
-def _status(visit: Visit, record: ConsumedRecord, letter: Letter) -> str:
-    """Return whether a dead letter was sent."""
-    with suppress(ClientError):
-        store = ProgressStore(visit.cluster, record.topic, visit.text("group", default_group(record.topic)))
-        progress = store.load(record.partition)
-        if topics := progress.sent.destinations(letter, record.offset):
-            return f"Sent to {', '.join(sorted(topics))}"
-        unsure = progress.unsure.destinations(letter, record.offset)
-        with suppress(ClientError):
-            group = visit.text("group")
-            _, warnings = prepare_letter(visit.cluster, record, _STATUS_S, group=group, prefer="origin")
-            if SENT_BEFORE in warnings:
-                how = "" if unsure else ", by another letter about the same record"
-                return f"Sent to {letter.topic}{how}"
-        return f"Possibly sent to {', '.join(sorted(unsure))}" if unsure else "Not sent"
-    return "Unknown, because the progress group cannot be read"

@@ -45,7 +45,16 @@ def subjects(visit: Visit) -> Row:
         if versions and visit.text("find").lower() in name.lower():
             level = state.config(name)["compatibilityLevel"]
             rows.append(_row(versions[-1]) | {"versions": len(versions), "level": level})
-    return {"subjects": visit.table("subjects", rows, "subject")}
+    return {"subjects": visit.table("subjects", rows, "subject"), "registry_url": _registry_url(visit)}
+
+
+def _registry_url(visit: Visit) -> str:
+    if (address := visit.console.target.registry_address) is None:
+        return ""
+    host, port = address
+    if host in ("0.0.0.0", "::"):
+        host = "localhost"
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
 def _row(one: Version) -> Row:
@@ -166,7 +175,7 @@ class RecordEncoder(_Schemas):
         if configured := self._visit.message_name(part):
             found[f".{configured}"] = configured
         found["none"] = "Nothing: store it as typed"
-        found |= {name: f"The format {name}" for name in _format_names(part)}
+        found |= {name: f"The format {name}" for name in format_names(part)}
         if not isinstance(loaded := self._visit.protos, str):
             found |= {f".{name}": name for name in loaded.names}
         return found
@@ -179,7 +188,7 @@ class RecordEncoder(_Schemas):
                 return bytes.fromhex(text) if self._visit.text("format") == "hex" else text.encode()
             except ValueError:
                 raise InputError("In hex, the key and value must be pairs of hex digits.") from None
-        if encoding in _format_names(part):
+        if encoding in format_names(part):
             try:
                 return KEY_FORMATS[encoding].encode(text.encode())
             except ValueError as error:
@@ -195,7 +204,7 @@ class RecordEncoder(_Schemas):
             raise InputError(f"The {part} does not fit its schema: {error}") from None
 
 
-def _format_names(part: str) -> list[str]:
+def format_names(part: str) -> list[str]:
     return [name for name in (KEY_FORMATS if part == "key" else NUMBER_FORMATS) if name != "text"]
 
 

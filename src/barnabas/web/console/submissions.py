@@ -14,24 +14,28 @@ from barnabas.web.console.visit import Visit
 
 _KEPT_MAX = 1000
 _ERROR_CHARS_MAX = 4000
+_SUBJECT_LOCKS = 256
+"""Far more than the threads that serve pages, so unrelated forms rarely share a lock."""
 
 
 class Outcome(NamedTuple):
-    """The URL to go to after status 303, or else an error message."""
+    """The URL to go to after status 303, or else an error message and the field that it points to."""
 
     status: int
     text: str
+    field: str = ""
 
 
 class Submissions:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._outcomes: dict[bytes, Future[Outcome]] = {}
+        self._subject_locks = [threading.Lock() for _ in range(_SUBJECT_LOCKS)]
 
     def once(self, visit: Visit, act: Callable[[], Outcome]) -> Outcome:
         """Call `act` unless this form was submitted before. A request without the field always acts."""
         if not visit.form.get("submission"):
-            return act()
+            return self._alone(visit, act)
         key = sha256(ascii((visit.token, visit.link(), sorted(visit.form.items()))).encode()).digest()
         own = Future[Outcome]()
         with self._lock:
@@ -39,9 +43,17 @@ class Submissions:
             if len(self._outcomes) > _KEPT_MAX:
                 del self._outcomes[next(iter(self._outcomes))]
         if first is own:
-            status, text = 500, "An internal error occurred. The broker's log has the details."
+            outcome = Outcome(500, "An internal error occurred. The broker's log has the details.")
             try:
-                status, text = act()
+                outcome = self._alone(visit, act)
             finally:
-                own.set_result(Outcome(status, text if status == 303 else text[:_ERROR_CHARS_MAX]))
+                if outcome.status != 303:
+                    outcome = outcome._replace(text=outcome.text[:_ERROR_CHARS_MAX])
+                own.set_result(outcome)
         return first.result()
+
+    def _alone(self, visit: Visit, act: Callable[[], Outcome]) -> Outcome:
+        """Let the forms about one group or topic act in turn, or two tabs could both pass their checks."""
+        subject = visit.path, visit.text("group" if visit.path == "/reset" else "topic")
+        with self._subject_locks[hash(subject) % _SUBJECT_LOCKS]:
+            return act()

@@ -1,20 +1,24 @@
 """Topics, their partitions and configs; creating and altering a topic, and producing a record."""
 
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.time_text import config_text
 from barnabas.client import admin, configs
 from barnabas.client.admin import offsets_at
+from barnabas.client.cluster import TopicInfo
 from barnabas.client.errors import BrokerError
 from barnabas.client.producer import Producer
 from barnabas.client.selection import user_topic
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.web.console.groups import reading_groups
+from barnabas.web.console.header_lines import parse_headers
 from barnabas.web.console.offsets import Offsets, log_dirs
+from barnabas.web.console.previews import Fact, show, topic_fact
 from barnabas.web.console.schemas import RecordEncoder
-from barnabas.web.console.visit import InputError, Row, Visit, integer, url
+from barnabas.web.console.visit import InputError, Row, Visit, integer, name_and_value, url
 
 _ENCODING_FIELDS = ("key_encoding", "value_encoding", "key_schema_message", "value_schema_message")
 
@@ -75,12 +79,22 @@ def topic(visit: Visit) -> Row:
     }
 
 
-def partition_count(visit: Visit) -> Row:
-    return {"count": len(user_topic(visit.cluster, visit.text("topic")).partitions)}
+def _changed_topic(visit: Visit) -> TopicInfo:
+    return user_topic(visit.cluster, visit.text("topic"))
+
+
+def partition_facts(visit: Visit) -> list[Fact]:
+    info = visit.cached(_changed_topic)
+    return [topic_fact(info), Fact("The number of partitions has changed", len(info.partitions))]
+
+
+def partitions_form(visit: Visit) -> Row:
+    show(visit, partition_facts(visit))
+    return {"count": len(visit.cached(_changed_topic).partitions)}
 
 
 def add_partitions(visit: Visit) -> str:
-    name = user_topic(visit.cluster, visit.text("topic")).name
+    name = visit.text("topic")
     admin.create_partitions(visit.cluster, name, integer(visit.text("partitions"), "The new total", low=1))
     return url("/topic", topic=name, added=1)
 
@@ -94,12 +108,23 @@ def topic_configs(visit: Visit) -> Row:
     return {"configs": sorted(found, key=lambda one: not one.is_altered(ConfigResourceType.TOPIC))}
 
 
-def chosen_config(visit: Visit) -> Row:
-    name = user_topic(visit.cluster, visit.text("topic")).name
+def _chosen_config(visit: Visit) -> configs.Config:
+    name = visit.cached(_changed_topic).name
     for config in configs.describe(visit.cluster, _resource(name), documentation=True):
         if config.name == visit.text("name"):
-            return {"config": config}
+            return config
     raise InputError(f"The topic has no config {visit.text('name')[:100]!r}. Choose one under Configs.")
+
+
+def config_facts(visit: Visit) -> Iterator[Fact]:
+    yield topic_fact(visit.cached(_changed_topic))
+    config = visit.cached(_chosen_config)
+    yield Fact(f"The config {config.name} has changed", (config.value, config.source))
+
+
+def config_form(visit: Visit) -> Row:
+    show(visit, config_facts(visit))
+    return {"config": visit.cached(_chosen_config)}
 
 
 def _config_text(name: str, typed: str) -> str:
@@ -110,7 +135,7 @@ def _config_text(name: str, typed: str) -> str:
 
 
 def change_config(visit: Visit) -> str:
-    name = chosen_config(visit)["config"].name
+    name = visit.cached(_chosen_config).name
     if visit.choice("operation", "set", "delete") == "set":
         operation, value = configs.Operation.SET, _config_text(name, visit.text("value"))
     else:
@@ -120,21 +145,25 @@ def change_config(visit: Visit) -> str:
     return url("/configs", topic=visit.text("topic"), changed=1)
 
 
-def _pairs(visit: Visit, name: str) -> list[tuple[str, str]]:
-    lines = [line.partition("=") for line in visit.text(name).split("\n") if line.strip()]
-    if not all(equals for _, equals, _ in lines):
-        raise InputError(f"Write {name} as name=value, one per line.")
-    return [(key, value) for key, _, value in lines]
+def cluster_facts(visit: Visit) -> list[Fact]:
+    """A new topic has no id yet, and the broker refuses a name that was taken meanwhile."""
+    return [Fact("Another cluster has taken over this address", visit.described.cluster_id)]
+
+
+def new_topic_form(visit: Visit) -> Row:
+    show(visit, cluster_facts(visit))
+    return {}
 
 
 def create(visit: Visit) -> str:
-    name = visit.text("topic")
+    name, lines = visit.text("topic"), filter(str.strip, visit.text("configs").split("\n"))
+    pairs = [name_and_value(line, "configs") for line in lines]
     admin.create_topic(
         visit.cluster,
         name,
         partitions=visit.number("partitions", -1, low=1),
         replication_factor=visit.number("replicas", -1, low=1, bits=16),
-        configs={key.strip(): _config_text(key.strip(), value) for key, value in _pairs(visit, "configs")},
+        configs={key.strip(): _config_text(key.strip(), value) for key, value in pairs},
     )
 
     def look_up() -> None:  # in a cluster, this broker learns of the topic a moment later
@@ -150,14 +179,27 @@ def create(visit: Visit) -> str:
     return url("/topic", topic=name)
 
 
+def produce_facts(visit: Visit) -> Iterator[Fact]:
+    yield topic_fact(visit.cached(_changed_topic))
+    for part in ("key", "value"):
+        yield Fact(
+            f"The {part}'s schema has changed", visit.cached(RecordEncoder).choices(part).get("schema")
+        )
+
+
+def produce_form(visit: Visit) -> Row:
+    show(visit, produce_facts(visit))
+    return {}
+
+
 def produce(visit: Visit) -> str:
     form = visit.choice("format", "text", "hex")
     if visit.text("value") and visit.text("tombstone"):
         raise InputError("A tombstone has no value. Clear one of the two.")
-    encoder = RecordEncoder(visit)
+    encoder = visit.cached(RecordEncoder)
     key = encoder.encode("key") if visit.text("key") else None
     value = None if visit.text("tombstone") else encoder.encode("value")
-    info, links = visit.cluster.topic(visit.text("topic")), []
+    info, links = visit.cached(_changed_topic), []
     chosen = (
         visit.cluster.leader_of(info.name, visit.number("partition")).partition
         if visit.text("partition")
@@ -169,12 +211,12 @@ def produce(visit: Visit) -> str:
         kept |= {name: text[:200] for name, text in visit.form.items() if name in _ENCODING_FIELDS}
         links.append(url("/produce", **kept, to_partition=partition, at_offset=offset))
 
-    producer = Producer(visit.cluster, info, on_delivered=delivered, partitioner=visit.partitioner)
+    producer = Producer(visit.cluster, info, on_delivered=delivered, partitioner=visit.partitioner("java"))
     producer.send(
         key,
         value,
         timestamp_ms=time.time_ns() // 1_000_000,
-        headers=tuple((name, text.encode()) for name, text in _pairs(visit, "headers")),
+        headers=parse_headers(visit.text("headers")),
         partition=chosen,
     )
     producer.flush()

@@ -1,10 +1,10 @@
 """One page request: its parameters, its user's view of the cluster, and sorted, paged tables."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import urlencode
 
 from barnabas.base.errors import ErrorCode
@@ -24,6 +24,7 @@ from barnabas.security.sasl.client import Credentials
 from barnabas.web.console.access import TIMEOUT_S, Sessions, Target, UserCluster
 from barnabas.web.console.history import Activity, LagHistory
 from barnabas.web.console.protos import Protos
+from barnabas.web.console.resent import ResentRecords
 
 if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessages
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 PAGE_ROWS = 25
 
 Row = dict[str, Any]
+Result = TypeVar("Result")
 
 
 class InputError(Exception):
@@ -62,6 +64,14 @@ def integer(text: str, what: str, low: int = 0, bits: int = 32) -> int:
     raise InputError(f"{what} must be a whole number from {low} to {high}, not {text[:40]!r}.")
 
 
+def name_and_value(line: str, what: str) -> tuple[str, str]:
+    """Split a line of a field at its first `=`, or raise InputError."""
+    name, equals, value = line.partition("=")
+    if not equals:
+        raise InputError(f"Write {what} as name=value, one per line.")
+    return name, value
+
+
 @dataclass
 class Console:
     """State shared by all requests."""
@@ -76,6 +86,7 @@ class Console:
     parser: Parser = field(default_factory=Parser)
     protos: Protos = field(default_factory=Protos)
     redrives: Jobs = field(default_factory=Jobs)
+    resent: ResentRecords = field(default_factory=ResentRecords)
 
 
 @dataclass
@@ -90,16 +101,28 @@ class Table:
 
 
 class Visit:
-    """One HTTP request to the console, with broker connections that open on first use and end with it."""
+    """One HTTP request to the console, with broker connections that open on first use and end with it.
+
+    Attributes:
+        shown: the facts that the page's form rests on; see `previews.py`.
+    """
 
     def __init__(self, console: Console, path: str, query: Mapping[str, str], token: str) -> None:
         self.console = console
         self.path = path
         self.query = query
         self.form: Mapping[str, str] = {}
+        self.shown = ""
         self.token = token
         self.credentials: Credentials | None = console.sessions.find(token)
         self.cluster = UserCluster(console.target, self.credentials)
+        self._cache: dict[object, object] = {}
+
+    def cached(self, read: Callable[["Visit"], Result]) -> Result:
+        """Return `read(self)`, which is called only once for this request."""
+        if read not in self._cache:
+            self._cache[read] = read(self)
+        return cast(Result, self._cache[read])
 
     @property
     def login(self) -> str:
@@ -123,9 +146,8 @@ class Visit:
     def may_change_topic(self) -> bool:
         return not self.console.target.is_read_only and not is_internal_name(self.text("topic"))
 
-    @property
-    def partitioner(self) -> str:
-        return self.choice("partitioner", *PARTITIONERS)
+    def partitioner(self, default: str) -> str:
+        return self.choice("partitioner", *dict.fromkeys([default, *PARTITIONERS]))
 
     def link(self, **changes: object) -> str:
         return url(self.path, **{**self.query, **changes})

@@ -22,8 +22,21 @@ function patch(old, fresh) {
   before.slice(after.length).forEach((node) => node.remove());
 }
 
+const hasSelection = () => !getSelection().isCollapsed;
+
+// A refresh would also undo what the user types into a form in the live content.
 function isHeld() {
-  return isPaused || document.hidden || !getSelection().isCollapsed;
+  return isPaused || document.hidden || hasSelection() || Boolean(document.querySelector("#content #preview"));
+}
+
+// A page that does not refresh cannot notice an outage, so it must not look live.
+function showAge() {
+  if (!byId("pause")) return;
+  const seconds = Math.round((new Date() - updatedAt) / 1000);
+  const age = seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min`;
+  const state = !isPaused && hasSelection() ? "Paused while text is selected" : "Paused";
+  byId("pause").classList.toggle("paused", isHeld());
+  byId("age").textContent = isHeld() ? `${state}. This page is ${age} old.` : "";
 }
 
 async function contentAt(address) {
@@ -92,6 +105,7 @@ async function follow() {
   if (!isHeld()) await refresh();
   if (byId("continue")) {
     byId("pause").remove();
+    byId("age").remove();
     return search();
   }
   // An expensive page refreshes less often.
@@ -122,11 +136,15 @@ addEventListener("DOMContentLoaded", () => {
   byId("pause")?.addEventListener("click", ({ target }) => {
     isPaused = !isPaused;
     target.textContent = isPaused ? "Resume" : "Pause";
-    target.classList.toggle("paused", isPaused);
+    showAge();
   });
   // A reset, purge or redrive applies the preview, so an edited form needs a new one.
   byId("preview")?.addEventListener("input", () => byId("apply")?.setAttribute("disabled", ""));
   byId("error")?.scrollIntoView({ block: "nearest" });
   if (byId("continue")) search();
-  if (byId("pause")) setTimeout(follow, INTERVAL_MS);
+  if (byId("pause")) {
+    setTimeout(follow, INTERVAL_MS);
+    setInterval(showAge, 1000);
+    document.addEventListener("selectionchange", showAge);
+  }
 });

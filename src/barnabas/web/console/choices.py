@@ -1,0 +1,12 @@
+"""Words a redrive's or resend's need for a choice in terms of the console's own fields."""
+
+_ADVICE = {
+    "partitioner": "Choose it under “Partition keys like”.",
+    "superseded": "To send the letters anyway, check “Also over newer values”.",
+    "again": "To send the letters anyway, check “Also those sent before”.",
+}
+
+
+def choice_text(reason: str, option: str) -> str:
+    """Return the message for a ChoiceNeededError. The form's field has the name of its `option`."""
+    return f"A choice is needed: {reason}. {_ADVICE[option]}"
