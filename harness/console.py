@@ -2,6 +2,7 @@
 
 import functools
 import http.client
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -74,6 +75,11 @@ class Visitor:
             return response.status, response.read().decode(errors="replace")
         finally:
             connection.close()
+
+    def submit(self, path: str, fields: Mapping[str, object], **headers: str) -> tuple[int, str]:
+        """Open a page, and POST `fields` with the facts that its form has shown."""
+        shown = re.search(r'name="shown" value="([^"]*)"', self(path)[1])
+        return self(path, {"shown": shown[1] if shown else "", **fields}, **headers)
 
 
 @contextmanager

@@ -80,7 +80,8 @@ def test_every_page_needs_a_login(broker, path):
     ],
 )
 def test_pages_and_forms_enforce_the_users_acls_and_reveal_no_denied_topic(broker, user, path, form, status):
-    found, text = logged_in(broker.url, user)(path, form)
+    visitor = logged_in(broker.url, user)
+    found, text = visitor.submit(path, form) if form else visitor(path)
     assert found == status
     assert ("payroll-value" if "payroll" in path else "payroll") not in text
     assert (str(broker.data_dir) in text) == (user == "admin")
@@ -90,8 +91,8 @@ def test_pages_and_forms_enforce_the_users_acls_and_reveal_no_denied_topic(broke
 @pytest.mark.parametrize(
     ("path", "form", "operation"),
     [
-        ("/configs-change", {"name": "retention.ms", "value": "987654321"}, "alter_configs"),
-        ("/topic-add-partitions", {"partitions": 2}, "alter"),
+        ("/configs-change?name=retention.ms&", {"value": "987654321"}, "alter_configs"),
+        ("/topic-add-partitions?", {"partitions": 2}, "alter"),
     ],
 )
 def test_altering_a_topic_needs_its_acl_and_the_consoles_origin(broker, path, form, operation):
@@ -100,17 +101,20 @@ def test_altering_a_topic_needs_its_acl_and_the_consoles_origin(broker, path, fo
         return "987654321" in shown or "partition=1" in shown
 
     admin, reader = (logged_in(broker.url, user) for user in ("admin", "reader"))
-    path += f"?topic={operation}"
+    path += f"topic={operation}"
     with Wire(broker.port, 60) as wire:
         wire.make_topic(operation)
         security.add_acls(
             wire, *(f"reader allow {one} topic {operation}" for one in ("read", "describe_configs"))
         )
-        assert reader(path, form)[0] == 403
-        assert [admin(path, form, Origin=origin)[0] for origin in ("", "http://other.test")] == [403, 403]
+        assert reader.submit(path, form)[0] == 403
+        assert [admin.submit(path, form, Origin=origin)[0] for origin in ("", "http://other.test")] == [
+            403,
+            403,
+        ]
         assert not is_altered()
         security.add_acls(wire, f"reader allow {operation} topic {operation}")
-    assert reader(path, form)[0] == 303
+    assert reader.submit(path, form)[0] == 303
     assert is_altered()
 
 
@@ -153,7 +157,9 @@ def test_a_changed_password_or_a_logout_ends_access(broker):
         assert {"HttpOnly", "SameSite=strict"} <= set(visitor.headers["Set-Cookie"].split("; "))
         assert visitor("/fetches")[0] == 200
         wire.ask(security.user_request("admin", "SCRAM-SHA-256", "another"), 0)
-    assert visitor("/fetches")[0] == 403
+    assert visitor("/fetches")[0] == 303
+    assert visitor.headers["Location"] == "/login?next=%2Ffetches&ended=1"
+    visitor = logged_in(broker.url, "admin")
     visitor("/logout", {})
     assert visitor("/fetches")[0] == 303
 
@@ -200,7 +206,7 @@ def test_a_tls_test_brokers_console_still_works_after_a_kill_and_restart():
         kafka.kill()
         kafka.restart()
         visitor = logged_in(kafka.console_url, "test", "test-secret")
-        assert visitor("/produce?topic=t", {"value": "over TLS"})[0] == 303
+        assert visitor.submit("/produce?topic=t", {"value": "over TLS"})[0] == 303
         assert "over TLS" in visitor("/records?topic=t")[1]
         wait_until(lambda: re.search(r"TLS </td>\s*<td[^>]*>76 B", visitor("/fetches")[1]), "a sample")
 

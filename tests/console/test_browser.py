@@ -1,7 +1,6 @@
 """The console in headless Chromium, with real clients. BARNABAS_SCREENSHOTS names a folder for pictures."""
 
 import json
-import os
 import re
 import shutil
 from contextlib import closing
@@ -19,26 +18,15 @@ from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.client.share_groups import reset_share_offsets
 from barnabas.testing import KafkaBroker
 from barnabas.web.console.visit import url
-from harness import security, toolchain
-from harness.console import Visitor, axe_source, console_broker, open_browser
+from harness import security
+from harness.console import Visitor, console_broker
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.console.browsing import MARKUP, TIMEOUT_S, audit, card, client, column, follow, submit
 from tests.console.download_server import failing, serving
 from tests.redrive.letters import spring_headers, spring_report, write
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
-TIMEOUT_S = 90
-MARKUP = "\"'></textarea></title><b injected>&amp;{{7*7}}</b><script>alert(1)</script>/../?#%é"
-
-
-@pytest.fixture(scope="module")
-def browser():
-    expect.set_options(timeout=TIMEOUT_S * 1000)
-    try:
-        with open_browser() as opened:
-            yield opened
-    except toolchain.ToolchainMissingError as error:
-        toolchain.unavailable(str(error))
 
 
 @pytest.fixture(scope="module")
@@ -48,62 +36,6 @@ def broker(tmp_path_factory):
     with console_broker(tmp_path_factory.mktemp("console"), settings) as running:
         yield running
     assert "Traceback" not in running.log_tail()
-
-
-@pytest.fixture
-def page(browser, broker):
-    """Fails the test on script errors, policy violations and requests to other hosts."""
-    faults = []
-    with browser.new_context(base_url=broker.url) as context:
-        context.set_default_timeout(TIMEOUT_S * 1000)
-        page = context.new_page()
-        page.on("pageerror", lambda error: faults.append(error.message))
-        page.on("console", lambda line: "Content Security" in line.text and faults.append(line.text))
-        page.on("request", lambda sent: sent.url.startswith("http://127.0.0.1:") or faults.append(sent.url))
-        yield page
-    assert faults == []
-
-
-def audit(page, name):
-    """Assert that no injected markup is live, the page fits the window, and axe-core passes both themes."""
-    toggle_updates = "document.getElementById('pause')?.click()"
-    page.wait_for_load_state()
-    page.evaluate(toggle_updates)
-    assert page.locator("[injected], body script").count() == 0
-    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
-    page.evaluate(axe_source())
-    for scheme, options in (("dark", {"runOnly": ["color-contrast"]}), ("light", {})):
-        page.emulate_media(color_scheme=scheme)
-        options |= {"resultTypes": ["violations"], "preload": False}
-        found = page.evaluate("async options => (await axe.run(options)).violations", options)
-        assert [(one["id"], one["nodes"][0]["html"]) for one in found] == []
-    page.evaluate(toggle_updates)
-    if folder := os.environ.get("BARNABAS_SCREENSHOTS"):
-        page.screenshot(path=f"{folder}/{name}.png", full_page=True)
-
-
-def card(page, title):
-    return page.get_by_role("region", name=title, exact=True)
-
-
-def column(page, title, number):
-    return card(page, title).locator(f"td:nth-child({number})")
-
-
-def follow(page, role, name):
-    with page.expect_navigation():
-        page.get_by_role(role, name=name, exact=True).last.click()
-
-
-def submit(page, button, **fields):
-    for name, value in fields.items():
-        field = page.locator(f"[name={name}]")
-        (field.select_option if name in ("position", "format", "mechanism") else field.fill)(value)
-    follow(page, "button", button)
-
-
-def client(kind, broker, **config):
-    return kind({"bootstrap.servers": broker.bootstrap} | {k.replace("_", "."): v for k, v in config.items()})
 
 
 def test_the_console_shows_a_failed_disk_a_killed_broker_and_its_recovery(page, tmp_path):
@@ -368,6 +300,7 @@ def test_the_group_pages_show_lag_and_members_and_apply_a_previewed_offset_reset
             TIMEOUT_S,
         )
         follow(page, "link", "Reset offsets…")
+        submit(page, "Preview", position="earliest")
         page.get_by_label("Position").select_option("latest")
         expect(page.get_by_role("button", name="Apply")).to_be_disabled()
         submit(page, "Preview")
@@ -419,7 +352,7 @@ def test_pages_stay_small_for_a_topic_with_10_000_partitions(page, tmp_path):
             "/records?topic=wide": "too many: 50",
             "/transactions": "No transaction",
             "/group?group=g": "10,000150",
-            "/reset?group=g": "of 10,000",
+            "/reset?group=g&position=earliest": "of 10,000",
             "/topic?topic=wide&partitions_skip=9975": "9,976–10,000 of 10,000",
         }.items():
             page.goto(own.url + path)
@@ -501,6 +434,8 @@ def test_two_clicks_on_a_slow_form_write_one_record_with_the_topics_schema(page)
                     "b => { b.click(); setTimeout(() => b.click(), 300) }"
                 )
                 expect(page.get_by_role("status")).to_contain_text("Written")
+        page.goto(f"{kafka.console_url}produce?topic=t")
+        page.locator("[name=value]").fill("7")
         page.locator("button.primary").dblclick(delay=150)
         expect(page.get_by_role("status")).to_contain_text("at offset 2")
         assert [record.value for record in kafka.records("t")] == [b"\0\0\0\0\1\x0e"] * 3

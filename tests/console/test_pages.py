@@ -111,7 +111,7 @@ def test_a_search_parses_only_the_batches_that_can_match(broker, get, monkeypatc
     with Wire(broker.port, 60) as wire:
         wire.make_topic("long")
         assert wire.produce_values("long", [b""] * 20_000) == 0
-    assert get("/produce?topic=long", {"key": "6b 65 79", "value": "76 31", "format": "hex"})[0] == 303
+    assert get.submit("/produce?topic=long", {"key": "6b 65 79", "value": "76 31", "format": "hex"})[0] == 303
     assert [one for page in pages(get, "/records?topic=long&position=earliest&key=key") for one in page] == [
         1
     ]
@@ -351,7 +351,7 @@ def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records
         get = Visitor(kafka.console_url)
         kafka.create_topic("t", 3)
         for number in range(3):
-            assert get("/produce?topic=t", {"value": f"v{number}", "partition": number})[0] == 303
+            assert get.submit("/produce?topic=t", {"value": f"v{number}", "partition": number})[0] == 303
         wait_until(lambda: "follower 2" in get("/fetches")[1], "a follower's fetch", 60)
         kafka.brokers[2].kill()
         for text in ("Broker 3 is fenced", "3 partitions have replicas out of sync"):
@@ -390,7 +390,7 @@ def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records
     ],
 )
 def test_bad_input_gets_an_error_status_and_message(get, path, form, status, message):
-    found, text = get(path, form)
+    found, text = get.submit(path, form) if isinstance(form, dict) else get(path, form)
     assert found == status
     assert message in re.search('id="error".*', text)[0]
 
@@ -410,14 +410,16 @@ def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, ge
     names += (
         " read_count key_encoding home exception prefer superseded partitioner unmarked header name operation"
     )
+    names += " shown covered skip reset among later uncommitted topic_header partition_header"
     generator = random.Random(1)
     for _ in range(4000 if slow else 300):
         path = generator.choice(sorted(PAGES))
         fields = dict(zip(generator.sample(names.split(), 4), generator.sample(values, 4), strict=True))
         fields = {"topic": "scratch", "group": "g"} | fields
-        status, text = (
-            get(path, fields) if PAGES[path].submit and generator.random() < 0.7 else get(url(path, **fields))
-        )
+        if PAGES[path].submit and generator.random() < 0.7:
+            status, text = get.submit(url(path, topic=fields["topic"], group=fields["group"]), fields)
+        else:
+            status, text = get(url(path, **fields))
         assert status < 500, (
             path,
             {name: value[:30] for name, value in fields.items()},

@@ -217,7 +217,7 @@ def test_each_field_gets_the_intended_moment_a_warning_or_a_refusal(broker, time
     for path, field in (("/purge", "before"), ("/redrive", "before"), ("/redrive", "from")):
         status, text = get(url(path, topic=timed, to="home", **{field: form}))
         span = "0:0:1" if field == "before" else "0:1:3"
-        assert f' {span}"' in text if outcome == "meant" else status == 400, (path, field)
+        assert f'name="plan" value="{span}"' in text if outcome == "meant" else status == 400, (path, field)
 
 
 def test_small_numbers_and_offsets_keep_their_meaning(broker, timed):
@@ -296,7 +296,7 @@ def test_numbers_are_produced_shown_searched_and_copied(broker):
         in run(broker, "produce", topic, "-k,", *formats, given="a,1", code=1).stderr
     )
     form = {"key": "-3", "key_encoding": "int", "value": "no number"}
-    assert Visitor(broker.url)(url("/produce", topic=topic), form)[0] == 303
+    assert Visitor(broker.url).submit(url("/produce", topic=topic), form)[0] == 303
     assert consume(broker, topic, "-n1", "-f", "{key}{value}").stdout_bytes == struct.pack(">id", 199, 1.5)
     done = consume(broker, topic, "-f", "{key}={value} ", *formats)
     assert (done.stdout, "takes 8 bytes, not 9" in done.stderr) == ("199=1.5 7=NaN -3=no number ", True)
@@ -416,8 +416,8 @@ def test_a_terminal_gets_binary_data_with_escapes(broker):
 def test_a_window_is_produced_in_the_console_and_a_key_without_one_is_shown_as_stored(broker):
     topic = written(broker, [{"key": "ann", "value": "v"}])
     form = {"key": "ann@2026-01-01T12:00Z", "key_encoding": "time-window", "value": "v"}
-    assert Visitor(broker.url)(url("/produce", topic=topic), form)[0] == 303
-    assert Visitor(broker.url)(url("/produce", topic=topic), form | {"key": "ann"})[0] == 400
+    assert Visitor(broker.url).submit(url("/produce", topic=topic), form)[0] == 303
+    assert Visitor(broker.url).submit(url("/produce", topic=topic), form | {"key": "ann"})[0] == 400
     done = consume(broker, topic, "--key-format", "time-window", "--key", "ann", "-f", "{key} ")
     assert (done.stdout, "at least 8 bytes" in done.stderr) == ("ann ann@2026-01-01T12:00:00.000Z ", True)
     assert "at least 8 bytes" in page(broker, topic=topic, key_format="time-window", whole_key="ann")
@@ -482,7 +482,7 @@ def test_downloads_are_limited_end_with_their_clients_and_never_look_complete_af
 def test_a_config_takes_a_duration_and_an_internal_topic_offers_no_change(broker, timed):
     run(broker, "topics", "create", "kept", "--config", "retention.ms=7d")
     run(broker, "configs", "alter", "topics", "kept", "--set", "segment.ms=12h")
-    assert Visitor(broker.url)("/configs-change?topic=kept&name=flush.ms", {"value": "90s"})[0] == 303
+    assert Visitor(broker.url).submit("/configs-change?topic=kept&name=flush.ms", {"value": "90s"})[0] == 303
     assert re.findall(r"<code>(\d+)</code>", page(broker, "/configs", topic="kept"))[:3] == [
         "90000",
         "604800000",
