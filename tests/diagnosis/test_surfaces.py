@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 from types import SimpleNamespace
 
@@ -21,6 +22,7 @@ from barnabas.net.local_client import socket_path
 from barnabas.protocol import messages as m
 from barnabas.testing import KafkaBroker
 from barnabas.web.scrape import Scraper
+from harness.console import Visitor
 from harness.security import PASSWORD, add_acls, client_properties, write_properties
 from harness.waiting import poll
 from harness.wire import Wire
@@ -348,3 +350,36 @@ def test_a_group_whose_offsets_may_be_hidden_is_not_called_healthy(broker, monke
     assert explain(broker.bootstrap_servers, "billing")["status"] == "healthy"
     monkeypatch.setattr("barnabas.client.visibility.Visibility.topics", lambda *_, **__: ["ACLs hide topics"])
     assert explain(broker.bootstrap_servers, "billing")["status"] == "unknown"
+
+
+@pytest.mark.extended
+def test_a_partition_without_a_commit_has_the_same_lag_everywhere_and_is_reset():
+    def lags():
+        (described,) = json.loads(invoke(kafka, "groups", "describe", "billing", "-o", "json").stdout)
+        headline = invoke(kafka, "explain", "group", "billing", "--min-duration", "0").stdout.partition("\n")[
+            0
+        ]
+        return [one["lag"] for one in described["partitions"]], int(re.search(r"lag of (\d+)", headline)[1])
+
+    def on_pages(lag):
+        pages = ("/groups", "/group?group=billing", "/topic?topic=orders")
+        return all(re.search(rf'<td class="n[^>]*>{lag}</td>', visit(page)[1]) for page in pages)
+
+    with KafkaBroker(topics={"orders": 2}, console=True) as kafka:
+        visit = Visitor(kafka.console_url)
+        kafka.produce("orders", "done", partition=0)
+        with blocked(kafka.confluent_config):
+            kafka.produce("orders", *["waiting"] * 77, partition=1)
+            poll(lags, ([0, 77], 77).__eq__, "the lag", retry_on=TypeError)
+            poll(lambda: on_pages(77), bool, "the console's lag")
+            invoke(
+                kafka, "topics", "purge", "orders", "-p", "1", "--before-offset", "10", "--confirm", "orders"
+            )
+            assert lags() == ([0, 67], 67)
+            poll(lambda: on_pages(67), bool, "the console's lag after the purge")
+        reset = "groups", "reset-offsets", "billing", "--all-topics", "--execute"
+        assert invoke(kafka, *reset, "--shift-by", "-1").exit_code == 0
+        assert invoke(kafka, *reset, "--to-offset", "20").exit_code == 0
+        assert lags() == ([0, 57], 57)
+        invoke(kafka, "topics", "purge", "orders", "-p", "1", "--before-offset", "30", "--confirm", "orders")
+        assert lags() == ([0, 47], 47)

@@ -30,6 +30,7 @@ from barnabas.client import admin, groups, offset_reset, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import TopicPartition
+from barnabas.diagnosis.overview import topics_read_by
 from barnabas.diagnosis.sessions import session_notice
 
 
@@ -68,7 +69,7 @@ _topic_option = click.option(
 @click.command("reset-offsets")
 @click.argument("group", type=GroupName())
 @_topic_option
-@click.option("--all-topics", is_flag=True, help="All topics with committed offsets.")
+@click.option("--all-topics", is_flag=True, help="All topics that the group has read or committed.")
 @click.option("--to-earliest", is_flag=True, help="To the log start offset.")
 @click.option("--to-latest", is_flag=True, help="To the latest offset.")
 @click.option("--to-current", is_flag=True, help="To the committed offset, or else the latest.")
@@ -123,6 +124,9 @@ def reset_offsets(
         share = share or (info is not None and info.kind == "share")
         committed = offset_reset.current_offsets(cluster, group, is_share=share)
         wanted = list(committed) if all_topics else _partitions_of(cluster, topics)
+        if all_topics and info is not None and strategy not in ("shift_by", "to_current"):
+            read = tuple((name, None) for name in topics_read_by(cluster, group))
+            wanted = sorted({*wanted, *_partitions_of(cluster, read)})
         changes = _changes(cluster, wanted, committed, strategy, value)
         if execute:
             if info is not None and info.is_active:

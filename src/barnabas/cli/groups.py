@@ -1,6 +1,6 @@
 """`barnabas groups`: list, describe with lag, and delete. `group_offsets.py` has the offset commands."""
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Any
 
 import click
@@ -11,11 +11,12 @@ from barnabas.cli.group_status import check_option, exit_by, status_json, status
 from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, filter_option, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
-from barnabas.client import admin, groups, share_groups
+from barnabas.client import groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import GroupMember, TopicPartition
 from barnabas.client.visibility import Visibility
+from barnabas.diagnosis.lag import PartitionLag, partition_lags
 from barnabas.diagnosis.waiting_records import lag_times_ms
 
 STATES = (
@@ -120,9 +121,10 @@ def describe(
 ) -> None:
     """Show the status, the offsets and lag, or the members, of the named groups or of all groups.
 
-    Lag is the partition's high watermark minus the group's committed offset. For a share group, the
-    offset is its start offset and lag is the number of unfinished records. Behind is the lag as time:
-    the age of the next record, by its timestamp. It needs Read on the topic.
+    Lag is the number of offsets after the committed offset that the log still has. A partition without a
+    commit has a lag if its records wait for the group. For a share group, the offset is its start offset
+    and lag is the number of unfinished records. Behind is the lag as time: the age of the next record, by
+    its timestamp. It needs Read on the topic.
 
     \b
     Examples:
@@ -132,11 +134,13 @@ def describe(
     """
     with connect(bootstrap_server, timeout) as cluster:
         wanted = names or [group.group_id for group in groups.list_groups(cluster)]
-        described = [_describe(cluster, name) for name in wanted]
+        judged = verdicts(cluster, wanted, is_thorough=check)
+        described = [
+            _describe(cluster, name, judged[name].unread if name in judged else ()) for name in wanted
+        ]
         visibility = Visibility(cluster)
         print_warnings([] if names else visibility.groups())
         print_warnings(f"offsets and lag may be missing: {gap}" for gap in visibility.topics() if wanted)
-        judged = verdicts(cluster, wanted, is_thorough=check)
     if output == "json":
         print_json([group | status_json(judged.get(group["name"])) for group in described])
     else:
@@ -188,7 +192,7 @@ def delete(names: tuple[str, ...], bootstrap_server: Bootstrap, timeout: float, 
 # Describing --------------------------------------------------------------------------------------------
 
 
-def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
+def _describe(cluster: Cluster, name: str, unread: Collection[TopicPartition]) -> dict[str, Any]:
     info = groups.describe_group(cluster, name)
     shared = share_groups.share_offsets(cluster, name) if info.kind == "share" else {}
     committed = {key: one.start_offset for key, one in shared.items()} or groups.committed_offsets(
@@ -197,13 +201,18 @@ def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
     owners = {
         partition: member for member in info.members for partition in member.partitions or () if not shared
     }
-    ends = _end_offsets(cluster, {*committed, *owners})
+    keys = {*committed, *owners, *unread}
+    existing = [
+        one for topic in cluster.topics() for one in topic.partitions if (one.topic, one.partition) in keys
+    ]
+    lags = partition_lags(cluster, existing, committed, unread)
     rows = {
-        partition: _partition(partition, committed.get(partition), ends.get(partition), owners.get(partition))
-        | ({"lag": shared[partition].lag} if shared else {})
-        for partition in sorted({*committed, *owners})
+        partition: _partition(partition, committed.get(partition), lags.get(partition), owners.get(partition))
+        | ({"lag": shared[partition].lag} if partition in shared else {})
+        for partition in sorted(keys)
     }
-    ages = lag_times_ms(cluster, committed, {partition: row["lag"] for partition, row in rows.items()})
+    positions = {partition: lag.position for partition, lag in lags.items()}
+    ages = lag_times_ms(cluster, positions, {partition: row["lag"] for partition, row in rows.items()})
     return {
         "name": name,
         "type": info.kind,
@@ -217,29 +226,15 @@ def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
     } | ({"missing_topics": info.missing_topics} if info.kind == "streams" else {})
 
 
-def _end_offsets(cluster: Cluster, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
-    """Return each partition's end offset, omitting partitions that no longer exist."""
-    known = {topic.name: len(topic.partitions) for topic in cluster.topics()}
-    wanted: dict[str, list[int]] = {}
-    for name, number in partitions:
-        if number < known.get(name, 0):
-            wanted.setdefault(name, []).append(number)
-    return {
-        (name, number): offset
-        for name, numbers in wanted.items()
-        for number, offset in admin.list_offsets(cluster, name, numbers, admin.LATEST).items()
-    }
-
-
 def _partition(
-    partition: TopicPartition, committed: int | None, end: int | None, owner: GroupMember | None
+    partition: TopicPartition, committed: int | None, lag: PartitionLag | None, owner: GroupMember | None
 ) -> dict[str, Any]:
     return {
         "topic": partition[0],
         "partition": partition[1],
         "committed_offset": committed,
-        "end_offset": end,
-        "lag": None if committed is None or end is None else max(0, end - committed),
+        "end_offset": lag and lag.end,
+        "lag": lag and lag.lag,
         "member_id": None if owner is None else owner.member_id,
         "host": None if owner is None else owner.host,
         "client_id": None if owner is None else owner.client_id,

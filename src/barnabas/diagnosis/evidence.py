@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from barnabas.base.removals import Removal
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
+from barnabas.diagnosis.lag import position_of
 from barnabas.net.transfer import Transfer
 
 Trail = list[tuple[int, int]]
@@ -190,7 +191,7 @@ class PartitionEvidence:
 
     @property
     def position(self) -> int:
-        return max(self.start, self.committed or 0)
+        return position_of(self.committed, self.start)
 
     @property
     def next_offset(self) -> int:

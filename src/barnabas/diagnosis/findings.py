@@ -112,6 +112,9 @@ class Diagnosis:
     lag_ms: int = 0
     """How long the oldest waiting record has waited."""
 
+    unread: tuple[tuple[str, int], ...] = ()
+    """The partitions without a commit whose records wait for the group, and so count for its lag."""
+
     @property
     def problems(self) -> list[Finding]:
         return [finding for finding in self.findings if finding.severity is Severity.PROBLEM]

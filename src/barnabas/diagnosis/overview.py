@@ -6,10 +6,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Cause, Diagnosis, Status
+from barnabas.diagnosis.live import LiveSource
 
 PROBLEMS: Final = (Status.STUCK, Status.BEHIND)
 RECORDS_WAITING: Final = "records_waiting"
@@ -27,6 +29,7 @@ class Verdict(NamedTuple):
         lag_ms: how long its oldest record has waited.
         uncommitted: how many of its partitions have no committed offset.
         is_partial: something could not be seen or decided.
+        unread: as in `Diagnosis`.
     """
 
     status: Status
@@ -34,6 +37,7 @@ class Verdict(NamedTuple):
     lag_ms: int | None = None
     uncommitted: int | None = None
     is_partial: bool = True
+    unread: tuple[tuple[str, int], ...] = ()
 
 
 def verdict_of(evidence: Evidence, diagnosis: Diagnosis) -> Verdict:
@@ -45,7 +49,13 @@ def verdict_of(evidence: Evidence, diagnosis: Diagnosis) -> Verdict:
     elif any(finding.cause is Cause.CATCHING_UP for finding in diagnosis.findings):
         cause = Cause.CATCHING_UP.value
     uncommitted = sum(partition.committed is None for partition in evidence.partitions.values())
-    return Verdict(diagnosis.status, cause, diagnosis.lag_ms, uncommitted, bool(diagnosis.unseen))
+    is_partial = bool(diagnosis.unseen)
+    return Verdict(diagnosis.status, cause, diagnosis.lag_ms, uncommitted, is_partial, diagnosis.unread)
+
+
+def topics_read_by(cluster: Cluster, group_id: str) -> set[str]:
+    """Return the existing topics that a group reads or last read, also those where it has no commit."""
+    return {topic for topic, _ in Collector(LiveSource(cluster)).collect(group_id).partitions}
 
 
 def rank(status: Status | None) -> int:

@@ -84,6 +84,7 @@ def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diag
         summary=summary,
         has_waiting_records=bool(waiting),
         lag_ms=max(map(case.waiting_ms, waiting), default=0),
+        unread=tuple(partition.key for partition in waiting if partition.committed is None),
     )
 
 
@@ -225,7 +226,8 @@ def _position(case: Case, waiting: Sequence[PartitionEvidence]) -> str:
     ]
     text = f"reads {some(names)} with {members}"
     if waiting:
-        lag = sum(partition.lag for partition in waiting)
+        unread = {partition.key for partition in waiting}
+        lag = sum(one.lag for one in case.partitions if one.committed is not None or one.key in unread)
         return f"{text}, and has a lag of {lag:,}, or {duration(max(map(case.waiting_ms, waiting)))}"
     ends = [f"{partition.name} at offset {partition.end}" for partition in case.partitions if partition.end]
     return f"{text}, and has nothing left to read up to the end of {some(ends)}" if ends else text

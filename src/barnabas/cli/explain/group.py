@@ -250,7 +250,7 @@ def _explain(
         lag = sum(
             partition.lag
             for partition in evidence.partitions.values()
-            if partition.committed is not None and not partition.is_drained
+            if partition.committed is not None or partition.key in diagnosis.unread
         )
         print_line(
             f"Found no problem in {group} that has lasted {counted(min_duration, 'second')}. "

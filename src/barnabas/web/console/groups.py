@@ -2,7 +2,7 @@
 
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 
@@ -15,6 +15,7 @@ from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Status
+from barnabas.diagnosis.lag import partition_lags
 from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.overview import rank
 from barnabas.web.console.history import Points
@@ -36,31 +37,41 @@ def known_partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[Partit
 
 
 def _progress(
-    cluster: Cluster, name: str, kind: str, assigned: Iterable[TopicPartition] = (), topic: str | None = None
+    cluster: Cluster,
+    name: str,
+    kind: str,
+    unread: Collection[TopicPartition],
+    *,
+    assigned: Iterable[TopicPartition] = (),
+    topic: str | None = None,
 ) -> list[Row]:
     shares = share_groups.share_offsets(cluster, name) if kind == "share" else {}
     offsets = {key: one.start_offset for key, one in shares.items()}
     if kind != "share":
         offsets.update(groups.committed_offsets(cluster, name))
-    keys = {key for key in (*offsets, *assigned) if topic in (None, key[0])}
-    ends, rows = offsets_at(cluster, known_partitions(cluster, keys)), []
+    keys = {key for key in (*offsets, *assigned, *unread) if topic in (None, key[0])}
+    found, rows = partition_lags(cluster, known_partitions(cluster, keys), offsets, unread), []
     for key in sorted(keys):
-        offset, end = offsets.get(key), ends.get(key)
-        lag = (
-            shares[key].lag
-            if key in shares
-            else None
-            if offset is None or end is None
-            else max(0, end - offset)
+        end, _, lag = found.get(key, (None, None, None))
+        lag = shares[key].lag if key in shares else lag
+        rows.append(
+            {"topic": key[0], "partition": key[1], "offset": offsets.get(key), "end": end, "lag": lag}
         )
-        rows.append({"topic": key[0], "partition": key[1], "offset": offset, "end": end, "lag": lag})
     return rows
 
 
 def _total(rows: Sequence[Row]) -> int | None:
     """Return the sum of the lags; None if a partition that has an offset did not respond."""
-    lags = [row["lag"] for row in rows if row["offset"] is not None and row["offset"] >= 0]
+    lags = [
+        row["lag"]
+        for row in rows
+        if row["lag"] is not None or (row["offset"] is not None and row["offset"] >= 0)
+    ]
     return sum(lags) if lags and None not in lags else None
+
+
+def _unread(row: Row) -> Collection[TopicPartition]:
+    return row["verdict"].unread if row["verdict"] else ()
 
 
 def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
@@ -91,7 +102,7 @@ def group_list(visit: Visit) -> Row:
     _add_statuses(visit, rows)
     for row in rows if by_lag else visit.table("groups", rows, "rank").rows:
         try:
-            row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"]))
+            row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"], _unread(row)))
         except BrokerError:  # Describe on the cluster lists groups that the user may not describe
             row["verdict"], row["status"] = None, Status.UNKNOWN
         else:
@@ -115,7 +126,7 @@ def reading_groups(visit: Visit, topic: str) -> Row:
     No request lists them, so every group is asked. A failure only leaves a gap, and is hardly retried,
     because the rest of a topic's page is needed most during an outage.
     """
-    cluster, rows, gaps = visit.cluster, [], []
+    cluster, rows, gaps = visit.cluster, list[Row](), []
     cluster.retry = Retry(_READERS_RETRY_S)
     try:
         listed = sorted(groups.list_groups(cluster), key=lambda one: one.state == groups.EMPTY)
@@ -127,19 +138,22 @@ def reading_groups(visit: Visit, topic: str) -> Row:
         if time.monotonic() > deadline_s:
             break
         with suppress(ClientError):
-            progress = _progress(cluster, one.group_id, one.kind, topic=topic)
+            progress = _progress(cluster, one.group_id, one.kind, (), topic=topic)
             if progress or (one.state != groups.EMPTY and _subscribes(cluster, one.group_id, topic)):
                 rows.append(asdict(one) | {"lag": _total(progress)})
             unchecked -= 1
     if unchecked:
         gaps.append(f"{unchecked:,} of {len(listed):,} groups could not be checked, and may read this topic")
     _add_statuses(visit, rows)
+    for row in filter(_unread, rows):
+        with suppress(ClientError):
+            row["lag"] = _total(_progress(cluster, row["group_id"], row["kind"], _unread(row), topic=topic))
     return {"groups": visit.table("groups", rows, "rank"), "gaps": gaps + Visibility(cluster).groups()}
 
 
 def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:
     partition = evidence.partitions.get(key)
-    if partition is None or partition.committed is None:
+    if partition is None:
         return None
     if partition.record and partition.record.timestamp_ms >= 0:
         return max(0, evidence.now_ms - partition.record.timestamp_ms)
@@ -157,10 +171,10 @@ def group(visit: Visit) -> Row:
     for member in info.members:
         for key in member.partitions or ():
             owners[key].append(member.client_id)
-    rows = _progress(visit.cluster, info.group_id, info.kind, owners)
+    rows = _progress(visit.cluster, info.group_id, info.kind, diagnosis.unread, assigned=owners)
     for row in rows:
         row["clients"] = ", ".join(owners[row["topic"], row["partition"]])
-        row["lag_ms"] = _lag_ms(evidence, (row["topic"], row["partition"]))
+        row["lag_ms"] = None if row["lag"] is None else _lag_ms(evidence, (row["topic"], row["partition"]))
         partition = evidence.partitions.get((row["topic"], row["partition"]))
         row["next_record"] = partition.record if partition else None
         by_topic[row["topic"]].append(row)

@@ -9,6 +9,7 @@ from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.client.offset_reset import current_offsets, reset_offsets
+from barnabas.diagnosis.overview import topics_read_by
 from barnabas.diagnosis.sessions import session_notice
 from barnabas.web.console.groups import known_partitions
 from barnabas.web.console.offsets import Offsets, seek
@@ -36,6 +37,7 @@ def _chosen_partitions(visit: Visit, old: Committed) -> list[PartitionInfo]:
         names = {name}
     else:
         names = {one.topic for one in known_partitions(cluster, set(old))}
+        names |= topics_read_by(cluster, visit.text("group"))
     if typed and len(names) > 1:
         raise InputError("The group reads several topics. Enter the topic of these partitions.")
     if not typed:
