@@ -13,7 +13,7 @@ from playwright.sync_api import expect
 
 from barnabas.client.admin import create_partitions
 from barnabas.client.cluster import Cluster
-from barnabas.client.groups import commit_offsets
+from barnabas.client.groups import commit_offsets, committed_offsets
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.client.share_groups import reset_share_offsets
 from barnabas.testing import KafkaBroker
@@ -553,3 +553,17 @@ def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_th
             audit(page, "group-stuck")
             page.get_by_role("link", name="Show record 20 of orders-0").click()
             expect(page.get_by_text("order-20", exact=True)).to_be_visible()
+            page.go_back()
+            skip = page.get_by_role("link", name="Skip this record…").get_attribute("href")
+            expect(page.get_by_role("link", name="Skip 20 of orders-0")).to_have_attribute("href", skip)
+            follow(page, "link", "Skip this record…")
+            expect(column(page, "Preview", 6)).to_have_text(["skips 1"])
+            audit(page, "skip")
+        with Cluster([(own.host, own.port)]) as cluster:
+            create_partitions(cluster, "orders", 2)
+            commit_offsets(cluster, "billing", {("orders", 1): 0})
+            follow(page, "link", "Check again")
+            submit(page, "Apply these offsets")
+            assert committed_offsets(cluster, "billing") == {("orders", 0): 21, ("orders", 1): 0}
+        page.goto(own.url + skip)
+        expect(page.get_by_role("alert")).to_contain_text("already past that record")
