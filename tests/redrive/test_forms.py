@@ -27,8 +27,9 @@ def test_a_repeated_form_acts_once_and_a_fresh_or_changed_one_acts_again(kafka, 
         with kafka.faults.delay("Produce", 0.3), ThreadPoolExecutor() as pool:
             assert [status for status, _ in pool.map(get, [path] * 3, [form] * 3)] == [303] * 3
         for fields in (form, form | {"value": "changed"}, form_of(get, path) | {"value": "v"}):
-            assert get(path, fields)[0] == 303
-    assert [record.value for record in kafka.records(name)] == [b"v", b"changed", b"v"] * 2
+            assert get(path, fields)[0] == (303 if "produce" in path or fields is form else 409)
+    assert get(path, form_of(get, path) | {"again": 1})[0] == 303
+    assert [record.value for record in kafka.records(name)] == [b"v", b"changed", b"v", b"v", b"v"]
 
 
 @pytest.mark.extended

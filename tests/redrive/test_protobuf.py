@@ -235,7 +235,7 @@ def test_the_commands_and_the_console_decode_and_edit(protos):
         assert "a file is skipped: draft.proto:1" in run(kafka, f"{consume} --value-message Order").stderr
         page = get("/produce?topic=t")[1]
         assert all(text in page for text in ('value=".Order" selected', "skipped: draft.proto:1"))
-        assert get("/produce?topic=t", {"value": TEXT, "value_encoding": ".Order"})[0] == 303
+        assert get.submit("/produce?topic=t", {"value": TEXT, "value_encoding": ".Order"})[0] == 303
         assert kafka.records("t")[-1].value == ORDER
         (protos / "draft.proto").unlink()
         money = protos / "common/money.proto"

@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas.registry.editing import as_plain
-from barnabas.web.console.resend import headers_text, parse_headers
+from barnabas.web.console.header_lines import headers_text, parse_headers
 from harness.console import Visitor
 from tests.redrive.letters import contents, editor, form_of, run, write
 from tests.registry.memory import record
@@ -49,7 +49,7 @@ def test_the_text_of_random_bytes_and_headers_gives_them_back():
         name, data = (b"".join(generator.choices(pieces, k=generator.randint(low, 4))) for low in (1, 0))
         assert as_plain(data).encode(as_plain(data).text) == data
         headers = [(name.decode(errors="surrogateescape"), generator.choice([data, None]))] * 2
-        assert parse_headers(headers_text(headers)) == headers
+        assert parse_headers(headers_text(headers), headers) == headers
 
 
 @pytest.mark.extended
@@ -89,7 +89,7 @@ def test_a_record_with_a_schema_id_is_edited_as_json_and_keeps_its_schema(kafka,
 def test_json_is_not_stored_in_place_of_a_record_that_cannot_be_decoded(kafka, topic, get):
     kafka.schemas.register("any", '"int"')
     kafka.produce(name := topic(), b"\0\0\0\xff\xffunknown schema")
-    status, text = get(f"/resend?topic={name}", {"value": "{}", "value_format": "json"})
+    status, text = get.submit(f"/resend?topic={name}", {"value": "{}", "value_format": "json"})
     assert (status, "Choose Text" in text, len(kafka.records(name))) == (400, True, 1)
 
 
@@ -101,7 +101,7 @@ def test_an_edited_nested_message_keeps_its_writers_numbering(kafka, topic, get,
     )
     prefix = kafka.schemas.register(f"{name}-value", text).to_bytes(5) + indexes
     kafka.produce(name, prefix + b"\x08\1")
-    assert get(f"/resend?topic={name}", {"value": '{"n": 2}', "value_format": "json"})[0] == 303
+    assert get.submit(f"/resend?topic={name}", {"value": '{"n": 2}', "value_format": "json"})[0] == 303
     assert kafka.records(name)[1].value == prefix + b"\x08\2"
 
 
@@ -119,7 +119,7 @@ def test_a_mistake_sends_nothing(kafka, topic, get, options, form, message):
     kafka.schemas.register("any", '"int"')
     kafka.produce(name := topic(), "v")
     assert re.search(message, run(kafka, f"resend {name} 0 {options}").stderr)
-    assert re.search(message, get(f"/resend?topic={name}", form)[1])
+    assert re.search(message, get.submit(f"/resend?topic={name}", form)[1])
     assert len(kafka.records(name)) == 1
 
 
@@ -172,8 +172,8 @@ def test_keys_can_be_partitioned_as_librdkafka_does(kafka, topic, get):
     for offset in range(3):
         kafka.produce(name, "v", key=keys[offset], partitioner="librdkafka")
         run(kafka, f"resend {source} 0 {offset} --to {name} {option}")
-        get(f"/resend?topic={source}&offset={offset}", {"to": name, "partitioner": "librdkafka"})
-        get(f"/produce?topic={name}", {"key": keys[offset], "partitioner": "librdkafka"})
+        get.submit(f"/resend?topic={source}&offset={offset}", {"to": name, "partitioner": "librdkafka"})
+        get.submit(f"/produce?topic={name}", {"key": keys[offset], "partitioner": "librdkafka"})
     found = [(one.key, one.partition) for one in kafka.records(name)]
     assert (len(found), set(found)) == (48, expected)
 
@@ -229,7 +229,7 @@ def test_the_console_deletes_only_what_was_previewed_and_confirmed(kafka, topic,
     form = form_of(get, purge) | {"confirm": name}
     kafka.produce(name, "new")
     for path in (purge, delete):
-        assert get(path, form | {"confirm": "x"})[0] == get(path, {"confirm": name})[0] == 400
+        assert (get(path, form | {"confirm": "x"})[0], get(path, {"confirm": name})[0]) == (400, 409)
         assert get(path, form, Origin="http://other.test")[0] == 403
     assert get(purge, form)[0] == 303
     assert [one.value for one in kafka.records(name)] == [b"new"]
