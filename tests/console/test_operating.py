@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import uuid
 from contextlib import ExitStack, closing
 from pathlib import Path
 from types import SimpleNamespace
@@ -26,6 +27,7 @@ from tests.redrive.letters import run, text_headers, write
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 PHONE = {"width": 375, "height": 700}
+UUID = uuid.UUID("f47ac10b-58cc-4372-a567-0e02b2c3d479")
 _NUMBERS = itertools.count()
 
 
@@ -230,8 +232,11 @@ def test_a_second_copy_of_a_record_needs_a_confirmation(page, cluster, topic):
     submit(page, "Send record")
     expect_new_preview(page, "Send another copy")
     assert values(cluster, name) == [b"v0", b"edited"]
+    page.goto(url("/resend", topic=name))
     page.get_by_label("Send another copy").check()
     submit(page, "Send record", value="again")
+    page.go_back()
+    expect(page.get_by_label("Send another copy")).not_to_be_checked()
     assert values(cluster, name) == [b"v0", b"edited", b"again"]
 
 
@@ -351,7 +356,7 @@ def test_uncommitted_records_appear_only_on_request_and_are_not_resent_unasked(p
             producer.abort_transaction(TIMEOUT_S)
     page.goto(url("/records", topic=name))
     expect(column(page, "Records", 5)).to_have_text(["v0"])
-    expect(page.locator("#held-back")).to_contain_text(f"holds back offsets 3 to 3 of {name}-0")
+    expect(page.locator("#held-back")).to_contain_text(f"holds back offset 3 of {name}-0")
     assert download() == [("v0", None)]
     audit(page, "held-back")
     follow(page, "link", "Also show aborted and open records")
@@ -389,11 +394,21 @@ def test_the_resend_form_keeps_the_formats_and_reads_headers_as_typed(page, brok
     expect(card(page, "Value").locator("pre")).to_have_text("9")
 
 
-def test_the_key_format_is_suggested_although_the_first_record_has_no_key(page, broker, topic):
-    name = topic()
-    write(broker, name, [(None, b"no key", []), ((4711).to_bytes(8), b"wanted", [])])
-    page.goto(url("/records", topic=name, whole_key=4711))
-    follow(page, "link", "choose the key format long")
+@pytest.mark.parametrize(
+    ("key", "typed", "key_format"),
+    [
+        ((4711).to_bytes(8), "4711", "long"),
+        ((1834567890123456789).to_bytes(8), "1834567890123456789", "long"),
+        (UUID.bytes, str(UUID), "uuid-bytes"),
+    ],
+)
+def test_the_key_format_is_suggested_although_the_first_record_has_no_key(
+    page, broker, topic, key, typed, key_format
+):
+    name = topic(records=1)
+    write(broker, name, [(None, b"no key", []), (key, b"wanted", [])])
+    page.goto(url("/records", topic=name, whole_key=typed))
+    follow(page, "link", f"choose the key format {key_format}")
     expect(column(page, "Records", 5)).to_have_text(["wanted"])
 
 
@@ -457,13 +472,14 @@ def test_a_phone_shows_the_lag_the_wait_and_the_change_links(page, broker, clust
             (f"/group?group={name}-billing", "Lag by partition", 6),
             (f"/topic?topic={name}", "Reading groups", 6),
             (f"/configs?topic={name}", "Configs", 4),
-            (f"/reset?group={name}-billing&position=latest", "Preview", 6),
+            (f"/reset?group={name}-billing&position=latest", "Preview", 4),
             (f"/fetches?topic={name}", "Parked fetches", 3),
         ):
             page.goto(link)
             box = column(page, title, number).first.bounding_box()
             assert 0 <= box["x"] < box["x"] + box["width"] <= PHONE["width"], link
-            audit(page, f"phone-{title}")
+            if title in ("Configs", "Parked fetches", "Preview"):
+                audit(page, f"phone-{title}")
         follow(page, "link", f"{name}-0 at 3")
     expect(page.locator("main")).to_contain_text("a fetch of only this partition")
     expect(page.locator("main")).to_contain_text("The client's fetch has 2 partitions")

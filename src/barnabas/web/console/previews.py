@@ -40,7 +40,7 @@ def topic_fact(topic: TopicInfo) -> Fact:
 
 def show(visit: Visit, facts: Iterable[Fact]) -> None:
     """Put the facts into the page's form."""
-    visit.shown = " ".join(fact.digest for fact in facts)
+    visit.shown = " ".join(dict.fromkeys(fact.digest for fact in facts))
 
 
 def was_shown(visit: Visit, fact: Fact) -> bool:

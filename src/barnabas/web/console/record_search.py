@@ -11,7 +11,6 @@ from barnabas.client.key_formats import Guess
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.protocol.records import first_key_and_value
-from barnabas.protocol.varint import decode_varint
 from barnabas.redrive.dead_letters import BINARY_NUMBERS
 from barnabas.web.console.schemas import RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, Row, Visit
@@ -20,8 +19,8 @@ _FETCH_BYTES_MIN, _FETCH_BYTES_MAX = 128 << 10, 2 << 20
 _GUESSED_RECORD_BYTES = 100
 _FIRST_WINDOW = 4
 _WINDOW_GROWTH_MAX = 8
-_SAMPLES_MAX = 200
-"""Of each partition. It limits what a topic without keys costs."""
+_SAMPLES_MAX = 10
+"""Batches of each partition. It limits what a topic without keys costs."""
 
 
 def wanted_headers(visit: Visit) -> list[tuple[str, bytes | None]]:
@@ -85,16 +84,12 @@ class Scan:
         self._samples_left = _SAMPLES_MAX
 
     def _sample(self, records: bytes | bytearray) -> None:
-        """Guess the encodings from the first key and the first value, which any record may lack."""
-        position = 0
-        while self._unsampled and self._samples_left and position < len(records):
-            size, start = decode_varint(records, position, len(records))
-            pair = first_key_and_value(records[position : start + size])
-            for part, data in zip(("key", "value"), pair, strict=True):
-                if data and part in self._unsampled:
-                    self._unsampled.remove(part)
-                    self.encodings.update((part, one) for one in self._decoder.missed_encodings(part, data))
-            position, self._samples_left = start + size, self._samples_left - 1
+        """Guess the encodings from the first key and the first value, which a whole batch may lack."""
+        self._samples_left -= 1
+        for part, data in zip(("key", "value"), first_key_and_value(records), strict=True):
+            if data and part in self._unsampled:
+                self._unsampled.remove(part)
+                self.encodings.update((part, guess) for guess in self._decoder.missed_encodings(part, data))
 
     def _decode(self, record: ConsumedRecord, name: str) -> bytes | None:
         """Return the decoded "key" or "value", or None."""
@@ -113,7 +108,8 @@ class Scan:
         """Yield each match. Yield None after any other record and each fetch, so the caller can stop."""
 
         def skips(_partition: int, batch: BatchHeader, records: bytes | bytearray) -> bool:
-            self._sample(records)
+            if batch.records_count and self._unsampled and self._samples_left:
+                self._sample(records)
             searched = part_of(batch, offsets)
             if searched is None or not self._wanted.rules_out(batch, records):
                 return False
