@@ -35,7 +35,7 @@ def test_authorization_by_host_and_subnet_matches_a_naive_model_as_acls_are_adde
         if draw.random() < 0.6:
             add(image, number, draw.choice(HOSTS), draw.choice(list(Permission)))
         else:
-            records.replay(m.RemoveAccessControlEntryRecord(id=number.to_bytes(16)))
+            records.replay(m.RemoveAccessControlEntryRecord(id=number.to_bytes(16)), set())
         assert set(records.acl_copies) == set(map(Acl.of, records.acls.values()))
         for client in CLIENTS:
             found = {acl.permission_type for acl in records.acls.values() if matches(acl.host, client)}
