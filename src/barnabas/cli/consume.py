@@ -9,11 +9,11 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import IO, Any
 
 import click
 
+from barnabas.cli.held_back import HeldBack
 from barnabas.cli.options import (
     Bootstrap,
     Duration,
@@ -29,28 +29,24 @@ from barnabas.cli.options import (
 from barnabas.cli.output import print_notice, print_warning
 from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
-from barnabas.cli.record_display import Render, for_terminal, with_format_hints
+from barnabas.cli.record_display import Render, for_terminal, with_format_hints, with_transaction_warnings
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
-    MapEntries,
     PartDecoder,
-    format_options,
-    local_messages,
-    number_formats,
-    proto_options,
-    registry_options,
+    chosen_decoder,
+    decoding_options,
 )
 from barnabas.cli.search import Search, how_to_go_on, search_options
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
-from barnabas.client.key_formats import KEY_FORMATS, KeyFormat
+from barnabas.client.key_formats import KeyFormat
 from barnabas.client.membership import Membership
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
-from barnabas.client.selection import start_of_last
+from barnabas.client.selection import held_back, start_of_last
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 
 _PLAIN_TEMPLATE = "{value}\\n"
@@ -114,9 +110,10 @@ class Start:
                 )
                 for number, one in held.items()
             }
+        ends = admin.list_offsets(cluster, topic, partitions, admin.LATEST)
         for number in partitions:
-            if not earliest[number] <= self.offset <= latest[number]:
-                bounds = f"{earliest[number]} to {latest[number]}"
+            if not earliest[number] <= self.offset <= ends[number]:
+                bounds = f"{earliest[number]} to {ends[number]}"
                 raise CommandFailed(f"{topic}-{number} holds offsets {bounds}, not {self.offset}")
         return dict.fromkeys(partitions, self.offset)
 
@@ -191,9 +188,9 @@ class Start:
 @click.option(
     "--isolation",
     type=click.Choice(["read_uncommitted", "read_committed"]),
-    default="read_uncommitted",
+    default="read_committed",
     show_default=True,
-    help="Whether to show records of open and aborted transactions.",
+    help="read_uncommitted also shows the records of open and aborted transactions, and marks them.",
 )
 @click.option("--check-crc/--no-check-crc", default=True, show_default=True, help="Verify every batch.")
 @click.option(
@@ -212,9 +209,7 @@ class Start:
     type=click.Choice(["accept", "release", "reject"]),
     help="With --share-group: how to acknowledge records once they are written.  [default: accept]",
 )
-@format_options
-@registry_options
-@proto_options
+@decoding_options
 @click.option("--quiet", "-q", is_flag=True, help="No summary on standard error.")
 @bootstrap_option
 @lines_output_option
@@ -265,7 +260,7 @@ def command(
         key=key, keys=keys, value_contains=contains, value_texts=value_texts, headers=headers
     )
     _check_combinations(click.get_current_context().params, wanted)
-    as_text, decoder = _template(output, template, null), _decoder(timeout, **decoding)
+    as_text, decoder = _template(output, template, null), chosen_decoder(timeout, **decoding)
     render = _renderer(as_text, template, decoder, quiet=quiet)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
@@ -307,6 +302,8 @@ def _renderer(
     if as_text is not None and sys.stdout.isatty():
         as_text = for_terminal(as_text)
     render = decoder.renderer(as_text) if decoder else as_text or record_to_json
+    if as_text is not None and "{transaction}" not in (template or ""):
+        render = with_transaction_warnings(render)
     if quiet:
         return render
     shown = "{key}{value}" if as_text is None else template or _PLAIN_TEMPLATE
@@ -408,9 +405,11 @@ def read_topic(
         fetch_bytes=fetch_bytes,
         skips=search.skips if search else None,
     )
+    held = HeldBack(topic, progress)
     write = partial(
         _consume,
         render,
+        held=held,
         records_max=records_max,
         idle_s=idle_s,
         progress=progress,
@@ -432,6 +431,8 @@ def read_topic(
                 admin.list_offsets, cluster, topic, [*positions], admin.LATEST, read_committed=read_committed
             )
             ends = latest() if exits_at_end else None
+            if exits_at_end and read_committed:
+                held.report(held_back(cluster, topic, [*positions]))
             if search is not None:
                 search.ends = ends
             consumer = read(cluster, topic, positions, read_committed=read_committed)
@@ -468,29 +469,6 @@ def _template(output: str, template: str | None, null: bytes) -> Callable[[Consu
     return render
 
 
-def _decoder(
-    timeout_s: float,
-    *,
-    schema_registry: str | None = None,
-    map_entries: MapEntries = None,
-    protos: tuple[Path, ...] = (),
-    key_message: str | None = None,
-    value_message: str | None = None,
-    key_format: str | None = None,
-    value_format: str | None = None,
-) -> PartDecoder | None:
-    if map_entries is not None and schema_registry is None:
-        raise click.UsageError("--map-entries needs --schema-registry")
-    messages = local_messages(protos, key_message, value_message)
-    formats = number_formats(key_format, value_format)
-    if both := sorted(messages.keys() & formats.keys()):
-        raise click.UsageError(f"--{both[0]}-format excludes a Protobuf message for the {both[0]}")
-    window = KEY_FORMATS[key_format or "text"].window
-    if schema_registry is None and not messages and not formats and window is None:
-        return None
-    return PartDecoder(schema_registry, timeout_s, map_entries, messages, formats, key_window=window)
-
-
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:
     for partition in partitions:
         if partition >= count:
@@ -504,6 +482,7 @@ def _consume(
     member: Membership | None,
     *,
     ends: dict[int, int] | None,
+    held: HeldBack,
     records_max: int | None,
     idle_s: float | None,
     progress: Progress,
@@ -563,9 +542,11 @@ def _consume(
             return False
         _drop_finished(consumer, ends)
         now = time.monotonic()
-        if progress.records_read > before or consumer.is_failing:
+        held.watch(consumer.held_back)
+        if progress.records_read > before or consumer.is_failing or consumer.repeats_fetch:
             last_record_s = now
         elif idle_s is not None and now - last_record_s >= idle_s:
+            held.report(consumer.held_back)
             break
     return True
 

@@ -4,11 +4,11 @@ Batches fill while input keeps arriving. When it pauses, the pending records are
 a keyboard or a slow pipe are delivered immediately.
 """
 
-import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
+from functools import partial
 from typing import IO, Any
 
 import click
@@ -21,32 +21,26 @@ from barnabas.cli.options import (
     TopicName,
     bootstrap_option,
     connect,
-    file_name,
     output_option,
     partitioner_option,
 )
-from barnabas.cli.output import print_json, print_notice, print_warning, warn_once
+from barnabas.cli.output import print_json, print_notice, print_warning
+from barnabas.cli.produce_input import RecordInput
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import (
-    DelimitedReader,
-    InputError,
     InputRecord,
     LineFormat,
-    record_from_json,
     unescape_bytes,
 )
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import Encoder, encoding_options
-from barnabas.cli.text_lines import TextLines
+from barnabas.client import configs
+from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Producer
 from barnabas.protocol.compression import Codec
-from barnabas.system.file_calls import has_input
 
-_CHUNK_BYTES = 256 * 1024
 _ACKS = {"0": 0, "1": 1, "all": -1, "-1": -1}
-_PAUSE = None
-"""Marks a pause in the input, in the stream of records."""
 
 
 class Escaped(ParamType):
@@ -213,24 +207,18 @@ def command(
             partitioner=partitioner,
         )
         _check_partition(partition, producer.partitions)
-        source = f"{path}: " if (path := file_name(file)) else ""
-        has_lines = input_format == "json" or (input_format == "lines" and delimiter is None)
-        unit = f"{source}line" if has_lines else f"{source}record"
-        if input_format == "json":
-            count = None if repartition or partition is not None else producer.partitions
-            records = _records(_pieces(file, None, linger), None, count, unit, encoder, key=key)
-        elif input_format == "lines":
-            records = _records(_pieces(file, delimiter, linger), line_format, None, unit, encoder, key=key)
-        else:
-            records = _records(iter([file.read()]), LineFormat(), None, unit, encoder, key=key)
-        try:
-            _produce(producer, records, partition, fixed_headers, progress)
-        finally:
-            # Records that were already read are sent even after invalid input or an interrupt.
-            producer.flush()
-            progress.finish()
+        count = None if repartition or partition is not None else producer.partitions
+        source = RecordInput(file, input_format, delimiter, line_format, encoder, key, count, linger)
+        source.check_file(partial(_record_bytes_max, cluster, topic) if codec == "none" else lambda: None)
+        with source.naming_what_was_sent():
+            _produce(producer, source.records(), partition, fixed_headers, progress)
     if output == "json":
         print_json(_summary(topic, progress, delivered))
+
+
+def _record_bytes_max(cluster: Cluster, topic: str) -> int | None:
+    text = configs.topic_values(cluster, topic).get("max.message.bytes")
+    return None if text is None else int(text)
 
 
 @contextmanager
@@ -264,91 +252,30 @@ def _produce(
     fixed_headers: tuple[tuple[str, bytes | None], ...],
     progress: Progress,
 ) -> None:
-    for record in records:
-        if record is None:
-            producer.flush()
-            continue
-        producer.send(
-            record.key,
-            record.value,
-            timestamp_ms=time.time_ns() // 1_000_000 if record.timestamp_ms is None else record.timestamp_ms,
-            headers=record.headers + fixed_headers,
-            partition=record.partition if partition is None else partition,
-        )
-        progress.add(len(record.key or b"") + len(record.value or b""))
+    try:
+        for record in records:
+            if record is None:
+                producer.flush()
+                continue
+            producer.send(
+                record.key,
+                record.value,
+                timestamp_ms=time.time_ns() // 1_000_000
+                if record.timestamp_ms is None
+                else record.timestamp_ms,
+                headers=record.headers + fixed_headers,
+                partition=record.partition if partition is None else partition,
+            )
+            progress.add(len(record.key or b"") + len(record.value or b""))
+    finally:
+        # Records that were already read are sent even after invalid input or an interrupt.
+        producer.flush()
+        progress.finish()
 
 
 def _check_partition(partition: int | None, partitions: int) -> None:
     if partition is not None and partition >= partitions:
         raise CommandFailed(f"there is no partition {partition}; the topic has {partitions}")
-
-
-def _pieces(file: IO[bytes], delimiter: bytes | None, linger_ms: float) -> Iterator[bytes | None]:
-    """Yield lines of text, or the exact bytes between delimiters, and _PAUSE when the input pauses."""
-    reader = TextLines(warn_once()) if delimiter is None else DelimitedReader(delimiter)
-    for chunk in _chunks(file, linger_ms / 1000):
-        yield from [_PAUSE] if chunk is None else reader.feed(chunk)
-    if isinstance(reader, TextLines):
-        yield from reader.feed(b"")
-    elif rest := reader.finish():
-        yield rest
-
-
-def _records(
-    pieces: Iterator[bytes | None],
-    line_format: LineFormat | None,
-    partitions: int | None,
-    unit: str,
-    encoder: Encoder,
-    *,
-    key: bytes | None,
-) -> Iterator[InputRecord | None]:
-    """Parse pieces of input into records and yield them, and _PAUSE where the input pauses.
-
-    Args:
-        line_format: None for JSON lines.
-        partitions: the topic's partition count; None ignores the partitions that the input names.
-        unit: what an error message calls a piece, after the name of its file.
-        key: the key of every record, or None to take keys from the input.
-    """
-    warn = warn_once()
-    number = 1
-    try:
-        for piece in pieces:
-            if piece is None:
-                yield _PAUSE
-                continue
-            if line_format is None and piece.strip():
-                record = _with_partition(record_from_json(piece, warn, encoder.parts), partitions)
-                yield encoder.encode(_with_key(record, key))
-            elif (
-                line_format is not None
-                and not line_format.is_blank(piece)
-                and (piece.strip() or not encoder.parts)
-            ):
-                yield encoder.encode(_with_key(line_format.parse(piece), key))
-            number += 1
-    except InputError as error:
-        raise CommandFailed(f"{unit} {number}: {error}") from error
-
-
-def _with_key(record: InputRecord, key: bytes | None) -> InputRecord:
-    if key is None:
-        return record
-    if record.key is not None:
-        raise InputError("the record has a key of its own; remove that, or leave out --key")
-    return replace(record, key=key)
-
-
-def _with_partition(record: InputRecord, partitions: int | None) -> InputRecord:
-    if partitions is None:
-        return replace(record, partition=None)
-    if record.partition is not None and not 0 <= record.partition < partitions:
-        raise InputError(
-            f"there is no partition {record.partition}; the topic has {partitions}. Use --repartition to "
-            "partition by key, or add partitions with `barnabas topics alter`"
-        )
-    return record
 
 
 def _check_separators(input_format: str, given: dict[str, bytes | None]) -> None:
@@ -357,20 +284,3 @@ def _check_separators(input_format: str, given: dict[str, bytes | None]) -> None
             print_warning(f"{option} has no effect with --input {input_format}")
         elif text == b"" and option != "--null":
             raise click.UsageError(f"{option} must not be empty")
-
-
-def _chunks(file: IO[bytes], linger_s: float) -> Iterator[bytes | None]:
-    """Yield input as soon as it is available, and _PAUSE when none arrives within the linger time."""
-    try:
-        descriptor = file.fileno()
-    except OSError:
-        while chunk := file.read(_CHUNK_BYTES):
-            yield chunk
-        return
-    while True:
-        if not has_input(descriptor, linger_s):
-            yield _PAUSE
-        chunk = os.read(descriptor, _CHUNK_BYTES)
-        if not chunk:
-            return
-        yield chunk

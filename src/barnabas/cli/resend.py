@@ -24,6 +24,7 @@ from barnabas.cli.record_text import RECORD_BYTES_MAX, InputError
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
     MapEntries,
+    is_registry_implied,
     local_messages,
     proto_options,
     registry_client,
@@ -32,10 +33,12 @@ from barnabas.cli.schema_options import (
 from barnabas.cli.utf8_input import Utf8Input
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.errors import ClientError
 from barnabas.client.record_json import record_document
 from barnabas.client.selection import read_record
+from barnabas.redrive.dead_letters import OwnHeaders
 from barnabas.redrive.decision import Item
-from barnabas.redrive.resend import Copy, resend, with_edits_named
+from barnabas.redrive.resend import Copy, require_committed, resend, with_edits_named
 from barnabas.redrive.run import mark_resent, prepare_letter
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import DataError
@@ -80,6 +83,13 @@ _ERROR_LINE = "# Correct this, or quit without saving (lines count from the next
 @click.option("--raw", is_flag=True, help="Do not encode the new key or value, even if the old has a schema.")
 @registry_options
 @proto_options
+@click.option(
+    "--isolation",
+    type=click.Choice(["read_uncommitted", "read_committed"]),
+    default="read_committed",
+    show_default=True,
+    help="read_uncommitted also sends a record of an open or aborted transaction. Its copy is committed.",
+)
 @click.option("--dry-run", is_flag=True, help="Print the record as JSON instead of sending it.")
 @bootstrap_option
 @output_option
@@ -112,7 +122,10 @@ def command(
     prefer: str | None = None,
     superseded: bool = False,
     group: str = "",
-    partitioner: str = "java",
+    partitioner: str,
+    topic_header: str,
+    partition_header: str,
+    isolation: str,
 ) -> None:
     """Write the record at OFFSET of a partition again, with its key and headers.
 
@@ -125,21 +138,18 @@ def command(
       barnabas resend orders-dlt 0 3 --edit --to-origin
       barnabas resend orders 0 17 --value '{"id": 7}' --proto order.proto
     """
-    if sum((value is not None, value_file is not None, edit, tombstone)) > 1:
-        raise click.UsageError("give only one of --value, --value-file, --edit and --tombstone")
-    if key is not None and null_key:
-        raise click.UsageError("give only one of --key and --null-key")
-    if raw and (schema_registry or protos):
-        raise click.UsageError("--raw excludes --schema-registry and --proto")
-    if to if to_origin else prefer or superseded:
-        raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")
+    _check_combinations(click.get_current_context().params)
+    own = OwnHeaders(topic_header, partition_header)
     messages = local_messages(protos, key_message, value_message)
-    find = registry_client(schema_registry, timeout).by_id if schema_registry else None
+    find = registry_client(schema_registry, timeout).by_id if schema_registry and not raw else None
     with connect(bootstrap_server, timeout) as cluster:
         source: ConsumedRecord | Copy
         source = record = read_record(cluster, topic, partition, offset)
+        if isolation == "read_committed":
+            _require_committed(record)
         if to_origin:
-            item = _letter(cluster, record, prefer=prefer or "origin", group=group, superseded=superseded)
+            options = {"prefer": prefer or "origin", "group": group, "superseded": superseded}
+            item = _letter(cluster, record, own=own, **options)
             source, to, record = item.stamped(), item.destination, record._replace(key=item.copy.key)
     given = {"key": _bytes(key), "value": _read(value_file) if value_file else _bytes(value)}
     parts = {"key": None if null_key else source.key, "value": None if tombstone else source.value}
@@ -152,16 +162,41 @@ def command(
     dropped = {*removed, *(name for name, _ in headers)}
     kept = [one for one in source.headers if one[0] not in dropped]
     copy = Copy(parts["key"], parts["value"], kept + [(name, _bytes(text)) for name, text in headers])
-    if dry_run:
-        _print_copy(record, copy, to or topic)
-        return
+    to = to or topic
     with connect(bootstrap_server, timeout) as cluster:  # an editor may outlast an idle connection
-        partition, offset = resend(cluster, record, copy, to or topic, to_partition, partitioner=partitioner)
-        print_warnings(filter(None, [mark_resent(cluster, record, copy, to or topic, group)]))
+        if dry_run:
+            _print_copy(record, with_edits_named(cluster, record, copy, to, own), to)
+            return
+        partition, offset = resend(cluster, record, copy, to, to_partition, partitioner=partitioner, own=own)
+        print_warnings(filter(None, [mark_resent(cluster, record, copy, to, group, own=own)]))
     if output == "json":
-        print_json({"topic": to or topic, "partition": partition, "offset": offset})
+        print_json({"topic": to, "partition": partition, "offset": offset})
     else:
-        print_line(f"written to {to or topic}-{partition} at offset {offset}")
+        print_line(f"written to {to}-{partition} at offset {offset}")
+
+
+def _check_combinations(given: dict[str, Any]) -> None:
+    new_values = (
+        given["value"] is not None,
+        given["value_file"] is not None,
+        given["edit"],
+        given["tombstone"],
+    )
+    if sum(new_values) > 1:
+        raise click.UsageError("give only one of --value, --value-file, --edit and --tombstone")
+    if given["key"] is not None and given["null_key"]:
+        raise click.UsageError("give only one of --key and --null-key")
+    if given["raw"] and ((given["schema_registry"] and not is_registry_implied()) or given["protos"]):
+        raise click.UsageError("--raw excludes --schema-registry and --proto")
+    if given["to"] if given["to_origin"] else given["prefer"] or given["superseded"]:
+        raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")
+
+
+def _require_committed(record: ConsumedRecord) -> None:
+    try:
+        require_committed(record)
+    except ClientError as error:
+        raise CommandFailed(f"{error}; --isolation read_uncommitted sends it anyway") from None
 
 
 def _letter(cluster: Cluster, record: ConsumedRecord, **options: Any) -> Item:
@@ -188,7 +223,7 @@ def _changing(name: str, file: IO[bytes] | None) -> Iterator[None]:
 
 
 def _print_copy(record: ConsumedRecord, copy: Copy, topic: str) -> None:
-    fields: dict[str, Any] = with_edits_named(record, copy, topic)._asdict()
+    fields: dict[str, Any] = copy._asdict()
     document = record_document(record._replace(**fields))
     print_json({"topic": topic} | {name: document[name] for name in fields}, indent=None)
 

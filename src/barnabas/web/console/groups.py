@@ -1,8 +1,8 @@
-"""Groups of every type with their lag; offset resets; open transactions."""
+"""Groups of every type with their lag, and open transactions."""
 
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 
@@ -15,11 +15,11 @@ from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Status
+from barnabas.diagnosis.lag import partition_lags
 from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.overview import rank
 from barnabas.web.console.history import Points
-from barnabas.web.console.offsets import seek
-from barnabas.web.console.visit import InputError, Row, Visit, integer, url
+from barnabas.web.console.visit import InputError, Row, Visit
 
 SORTED_GROUPS_MAX = 500
 """Each group's lag takes several requests, so a longer list measures only the page that is shown."""
@@ -28,7 +28,7 @@ _READERS_S = 3.0
 _READERS_RETRY_S = 0.5
 
 
-def _partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionInfo]:
+def known_partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionInfo]:
     found = []
     for name in {name for name, _ in keys}:
         with suppress(BrokerError):  # deleted, or hidden from this user
@@ -37,31 +37,41 @@ def _partitions(cluster: Cluster, keys: set[TopicPartition]) -> list[PartitionIn
 
 
 def _progress(
-    cluster: Cluster, name: str, kind: str, assigned: Iterable[TopicPartition] = (), topic: str | None = None
+    cluster: Cluster,
+    name: str,
+    kind: str,
+    unread: Collection[TopicPartition],
+    *,
+    assigned: Iterable[TopicPartition] = (),
+    topic: str | None = None,
 ) -> list[Row]:
     shares = share_groups.share_offsets(cluster, name) if kind == "share" else {}
     offsets = {key: one.start_offset for key, one in shares.items()}
     if kind != "share":
         offsets.update(groups.committed_offsets(cluster, name))
-    keys = {key for key in (*offsets, *assigned) if topic in (None, key[0])}
-    ends, rows = offsets_at(cluster, _partitions(cluster, keys)), []
+    keys = {key for key in (*offsets, *assigned, *unread) if topic in (None, key[0])}
+    found, rows = partition_lags(cluster, known_partitions(cluster, keys), offsets, unread), []
     for key in sorted(keys):
-        offset, end = offsets.get(key), ends.get(key)
-        lag = (
-            shares[key].lag
-            if key in shares
-            else None
-            if offset is None or end is None
-            else max(0, end - offset)
+        end, _, lag = found.get(key, (None, None, None))
+        lag = shares[key].lag if key in shares else lag
+        rows.append(
+            {"topic": key[0], "partition": key[1], "offset": offsets.get(key), "end": end, "lag": lag}
         )
-        rows.append({"topic": key[0], "partition": key[1], "offset": offset, "end": end, "lag": lag})
     return rows
 
 
 def _total(rows: Sequence[Row]) -> int | None:
     """Return the sum of the lags; None if a partition that has an offset did not respond."""
-    lags = [row["lag"] for row in rows if row["offset"] is not None and row["offset"] >= 0]
+    lags = [
+        row["lag"]
+        for row in rows
+        if row["lag"] is not None or (row["offset"] is not None and row["offset"] >= 0)
+    ]
     return sum(lags) if lags and None not in lags else None
+
+
+def _unread(row: Row) -> Collection[TopicPartition]:
+    return row["verdict"].unread if row["verdict"] else ()
 
 
 def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
@@ -92,7 +102,7 @@ def group_list(visit: Visit) -> Row:
     _add_statuses(visit, rows)
     for row in rows if by_lag else visit.table("groups", rows, "rank").rows:
         try:
-            row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"]))
+            row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"], _unread(row)))
         except BrokerError:  # Describe on the cluster lists groups that the user may not describe
             row["verdict"], row["status"] = None, Status.UNKNOWN
         else:
@@ -116,7 +126,7 @@ def reading_groups(visit: Visit, topic: str) -> Row:
     No request lists them, so every group is asked. A failure only leaves a gap, and is hardly retried,
     because the rest of a topic's page is needed most during an outage.
     """
-    cluster, rows, gaps = visit.cluster, [], []
+    cluster, rows, gaps = visit.cluster, list[Row](), []
     cluster.retry = Retry(_READERS_RETRY_S)
     try:
         listed = sorted(groups.list_groups(cluster), key=lambda one: one.state == groups.EMPTY)
@@ -128,19 +138,22 @@ def reading_groups(visit: Visit, topic: str) -> Row:
         if time.monotonic() > deadline_s:
             break
         with suppress(ClientError):
-            progress = _progress(cluster, one.group_id, one.kind, topic=topic)
+            progress = _progress(cluster, one.group_id, one.kind, (), topic=topic)
             if progress or (one.state != groups.EMPTY and _subscribes(cluster, one.group_id, topic)):
                 rows.append(asdict(one) | {"lag": _total(progress)})
             unchecked -= 1
     if unchecked:
         gaps.append(f"{unchecked:,} of {len(listed):,} groups could not be checked, and may read this topic")
     _add_statuses(visit, rows)
+    for row in filter(_unread, rows):
+        with suppress(ClientError):
+            row["lag"] = _total(_progress(cluster, row["group_id"], row["kind"], _unread(row), topic=topic))
     return {"groups": visit.table("groups", rows, "rank"), "gaps": gaps + Visibility(cluster).groups()}
 
 
 def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:
     partition = evidence.partitions.get(key)
-    if partition is None or partition.committed is None:
+    if partition is None:
         return None
     if partition.record and partition.record.timestamp_ms >= 0:
         return max(0, evidence.now_ms - partition.record.timestamp_ms)
@@ -158,10 +171,12 @@ def group(visit: Visit) -> Row:
     for member in info.members:
         for key in member.partitions or ():
             owners[key].append(member.client_id)
-    rows = _progress(visit.cluster, info.group_id, info.kind, owners)
+    rows = _progress(visit.cluster, info.group_id, info.kind, diagnosis.unread, assigned=owners)
     for row in rows:
         row["clients"] = ", ".join(owners[row["topic"], row["partition"]])
-        row["lag_ms"] = _lag_ms(evidence, (row["topic"], row["partition"]))
+        row["lag_ms"] = None if row["lag"] is None else _lag_ms(evidence, (row["topic"], row["partition"]))
+        partition = evidence.partitions.get((row["topic"], row["partition"]))
+        row["next_record"] = partition.record if partition else None
         by_topic[row["topic"]].append(row)
     topics = [
         {"topic": name, "partitions": len(some), "lag": _total(some)} for name, some in by_topic.items()
@@ -181,54 +196,6 @@ def group(visit: Visit) -> Row:
         "members": visit.table("members", members, "client"),
         "tasks": visit.table("tasks", members, "client"),
     }
-
-
-def preview_reset(visit: Visit) -> Row:
-    cluster = visit.cluster
-    info = groups.describe_group(cluster, visit.text("group"))
-    old = {
-        (row["topic"], row["partition"]): row["offset"]
-        for row in _progress(cluster, info.group_id, info.kind)
-    }
-    partitions = (
-        cluster.topic(visit.text("topic")).partitions
-        if visit.text("topic")
-        else _partitions(cluster, set(old))
-    )
-    new = seek(
-        cluster,
-        partitions,
-        visit.choice("position", "earliest", "latest", "offset", "time"),
-        visit.text("at"),
-    )
-    if len(new) < len(partitions):
-        raise ConnectionLostError("Some partitions are unavailable, so their new offsets are unknown.")
-    rows = [
-        {"topic": key[0], "partition": key[1], "old": old.get(key), "new": span.start, "lag": len(span)}
-        for key, span in new.items()
-    ]
-    return {
-        "info": info,
-        "changes": visit.table("changes", rows, "topic"),
-        "plan": " ".join(f"{name}:{number}:{span.start}" for (name, number), span in new.items()),
-    }
-
-
-def reset(visit: Visit) -> str:
-    """Commit exactly the previewed offsets, even if the log has grown; return the group page's URL."""
-    entries = [entry.split(":") for entry in visit.form.get("plan", "").split()]
-    if {len(entry) for entry in entries} != {3}:
-        raise InputError("Preview the reset first.")
-    plan = {
-        (name, integer(number, "A partition")): integer(offset, "An offset", bits=64)
-        for name, number, offset in entries
-    }
-    info = groups.describe_group(visit.cluster, visit.text("group"))
-    if info.is_active:
-        raise InputError("The group has members. Stop them before resetting its offsets.")
-    store = share_groups.reset_share_offsets if info.kind == "share" else groups.commit_offsets
-    store(visit.cluster, info.group_id, plan)
-    return url("/group", group=info.group_id)
 
 
 def open_transactions(visit: Visit) -> Row:

@@ -3,7 +3,6 @@
 They read the `_schemas` topic as the user, so they also work when the registry runs on another broker.
 """
 
-import difflib
 import time
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
@@ -12,11 +11,11 @@ from barnabas.client.errors import ClientError
 from barnabas.client.key_formats import KEY_FORMATS, Guess, KeyFormat, likely_formats
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.registry import editing, serde
+from barnabas.registry.difference import difference, shown_text
 from barnabas.registry.errors import Code, DataError, RegistryError
 from barnabas.registry.formats import Parsed, Style, missing_packages
 from barnabas.registry.model import PROTOBUF, Version
 from barnabas.registry.state import State
-from barnabas.web.console import formats
 from barnabas.web.console.access import TIMEOUT_S, UserCluster
 from barnabas.web.console.visit import InputError, Row, Visit
 
@@ -24,10 +23,6 @@ if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
 
 DECODE_BYTES_MAX = 1 << 20
-_DIFF_LINES_MAX = 1000
-"""Limits the differing part of two schemas, because difflib can take quadratic time or more."""
-
-_CONTEXT_LINES = 3
 
 
 def _state(visit: Visit) -> State:
@@ -45,7 +40,16 @@ def subjects(visit: Visit) -> Row:
         if versions and visit.text("find").lower() in name.lower():
             level = state.config(name)["compatibilityLevel"]
             rows.append(_row(versions[-1]) | {"versions": len(versions), "level": level})
-    return {"subjects": visit.table("subjects", rows, "subject")}
+    return {"subjects": visit.table("subjects", rows, "subject"), "registry_url": _registry_url(visit)}
+
+
+def _registry_url(visit: Visit) -> str:
+    if (address := visit.console.target.registry_address) is None:
+        return ""
+    host, port = address
+    if host in ("0.0.0.0", "::"):
+        host = "localhost"
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
 def _row(one: Version) -> Row:
@@ -70,41 +74,12 @@ def subject(visit: Visit) -> Row:
     return {
         "versions": visit.table("versions", map(_row, versions), "-version"),
         "shown": shown,
-        "text": _text(shown),
+        "text": shown_text(shown.schema),
         "other": other,
-        "difference": _difference(_lines(other), _lines(shown)) if other else [],
+        "difference": difference(other.schema, shown.schema) if other else [],
         "level": state.config(name)["compatibilityLevel"],
         "mode": state.mode(name),
     }
-
-
-def _text(version: Version) -> str:
-    data = version.schema.text.replace("\r\n", "\n").strip().encode(errors="backslashreplace")
-    return formats.payload(data, "text" if version.schema.type == PROTOBUF else "json")
-
-
-def _lines(version: Version) -> list[str]:
-    schema = version.schema
-    extras = [f"reference {one.name}: {one.subject}, version {one.version}" for one in schema.references]
-    extras += [
-        f"{name}: {text}"
-        for name, text in (("metadata", schema.metadata), ("rule set", schema.rule_set))
-        if text
-    ]
-    return _text(version).splitlines() + extras
-
-
-def _difference(old: list[str], new: list[str]) -> list[str]:
-    """Return the lines of a unified diff, without its header."""
-    for _ in range(2):  # drop what is equal at the end, then at the start
-        old, new = old[::-1], new[::-1]
-        pairs = enumerate(zip(old, new, strict=False))
-        same = next((at for at, (one, other) in pairs if one != other), min(len(old), len(new)))
-        old, new = (lines[max(same - _CONTEXT_LINES, 0) :] for lines in (old, new))
-    if max(len(old), len(new)) > _DIFF_LINES_MAX:
-        return [f"@@ The versions differ over more than {_DIFF_LINES_MAX:,} lines."]
-    lines = list(difflib.unified_diff(old, new, n=_CONTEXT_LINES))[3:]
-    return ["@@" if line.startswith("@@") else line for line in lines]
 
 
 class _Schemas:
@@ -166,7 +141,7 @@ class RecordEncoder(_Schemas):
         if configured := self._visit.message_name(part):
             found[f".{configured}"] = configured
         found["none"] = "Nothing: store it as typed"
-        found |= {name: f"The format {name}" for name in _format_names(part)}
+        found |= {name: f"The format {name}" for name in format_names(part)}
         if not isinstance(loaded := self._visit.protos, str):
             found |= {f".{name}": name for name in loaded.names}
         return found
@@ -179,7 +154,7 @@ class RecordEncoder(_Schemas):
                 return bytes.fromhex(text) if self._visit.text("format") == "hex" else text.encode()
             except ValueError:
                 raise InputError("In hex, the key and value must be pairs of hex digits.") from None
-        if encoding in _format_names(part):
+        if encoding in format_names(part):
             try:
                 return KEY_FORMATS[encoding].encode(text.encode())
             except ValueError as error:
@@ -195,7 +170,7 @@ class RecordEncoder(_Schemas):
             raise InputError(f"The {part} does not fit its schema: {error}") from None
 
 
-def _format_names(part: str) -> list[str]:
+def format_names(part: str) -> list[str]:
     return [name for name in (KEY_FORMATS if part == "key" else NUMBER_FORMATS) if name != "text"]
 
 
