@@ -1,6 +1,7 @@
 """`barnabas groups` against a running broker, as a user runs it; groups are made by real consumers."""
 
 import json
+import re
 import time
 import uuid
 from collections.abc import Iterator
@@ -110,7 +111,11 @@ def test_offsets_of_a_group_with_members_cannot_be_changed(
     run: Run, group: str, topic: str, member: Consumer
 ) -> None:
     refused = run("groups", "reset-offsets", group, "--topic", topic, "--to-earliest", "--execute", code=1)
-    assert refused.stderr.decode() == f"barnabas: group {group} is Stable: it has members, stop them first\n"
+    assert re.fullmatch(
+        rf"barnabas: group {re.escape(group)} is Stable: it has members, stop them first\. A member that was "
+        r"killed stays until its session ends, after \d+ seconds \((consumer\.)?session\.timeout\.ms\)\.\n",
+        refused.stderr.decode(),
+    )
     assert partitions(run, group)[0]["committed_offset"] == 3
     assert (
         b"GROUP_SUBSCRIBED_TO_TOPIC"
