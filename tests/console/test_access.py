@@ -121,7 +121,7 @@ def test_altering_a_topic_needs_its_acl_and_the_consoles_origin(broker, path, fo
 @pytest.mark.extended
 def test_the_topic_page_hides_groups_that_the_user_may_not_describe(broker):
     with Cluster([(broker.host, broker.port)]) as cluster:
-        commit_offsets(cluster, "auditors", {("open", 0): 0})
+        commit_offsets(cluster, "auditors", {("open", 0): 1})  # a lag would show on later overviews
     assert "auditors" in logged_in(broker.url, "admin")("/topic?topic=open")[1]
     text = logged_in(broker.url, "reader")("/topic?topic=open")[1]
     assert "auditors" not in text
