@@ -283,6 +283,19 @@ def test_a_redrive_spares_a_recreated_destination(page, broker, cluster, topic):
     assert values(cluster, origin) == []
 
 
+def test_a_redrive_without_its_progress_points_to_the_field_that_goes_on(page, broker, cluster, topic):
+    origin, dlq = topic(), topic()
+    write(broker, dlq, [(None, b"letter", text_headers(origin))])
+    letters.redrive(broker, f"{dlq} --group elsewhere")
+    page.goto(url("/redrive", topic=dlq))
+    expect(page.get_by_role("alert")).to_contain_text("check “Also those sent before”")
+    assert "--again" not in page.content()
+    page.locator("[aria-invalid=true]").check()
+    submit(page, "Preview")
+    redrive(page, "Send 1 letter")
+    assert values(cluster, origin) == [b"letter"] * 2
+
+
 def test_letters_are_redriven_and_resent_by_the_users_own_headers(page, broker, cluster, topic):
     origin, dlq = topic(3), topic()
     own = [("from", origin.encode()), ("part", b"2")]
@@ -502,7 +515,7 @@ def test_a_session_whose_password_has_changed_ends_at_the_login_form(page, broke
         log_in(page, "admin", "SCRAM-SHA-256")
         page.goto(path)
         wire.ask(security.user_request("admin", "SCRAM-SHA-256", "another"), 0)
-    if not page.locator("#pause, #main [name=password]").count():  # a live page notices by itself
+    if path == "/schemas":  # a live page notices by itself
         page.reload()
     expect(page.get_by_role("status")).to_contain_text("Your session has ended")
     submit(page, "Log in", user="admin", password="another", mechanism="SCRAM-SHA-256")

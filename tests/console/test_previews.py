@@ -51,9 +51,20 @@ def test_a_reset_that_the_broker_refuses_in_part_is_undone(kafka):
     with client(kafka) as cluster:
         commit_before(cluster, "partly")
         with pytest.raises(BrokerError, match="UNKNOWN_TOPIC_OR_PARTITION"):
-            offsets = {("t", 0): 0, ("t", 2): 0, ("t", 9): 0}
-            offset_reset.reset_offsets(cluster, "partly", offsets, is_share=False)
+            offset_reset.reset_offsets(
+                cluster, "partly", {("t", 0): 0, ("t", 2): 0, ("t", 9): 0}, is_share=False
+            )
         assert groups.committed_with_metadata(cluster, "partly") == BEFORE
+
+
+def test_a_share_groups_reset_is_undone_too(kafka):
+    with client(kafka) as cluster:
+        offset_reset.reset_offsets(cluster, "workers", before := {("t", 0): 1}, is_share=True)
+        with pytest.raises(BrokerError, match="UNKNOWN_TOPIC_OR_PARTITION"):
+            offset_reset.reset_offsets(
+                cluster, "workers", {("t", 0): 0, ("dlq", 0): 0, ("t", 9): 0}, is_share=True
+            )
+        assert offset_reset.current_offsets(cluster, "workers", is_share=True) == before
 
 
 def test_a_reset_that_cannot_be_undone_names_its_partitions(kafka, monkeypatch):
