@@ -153,13 +153,13 @@ def test_each_reset_offsets_option_commits_the_expected_offset(
     assert partitions(run, committed)[0]["committed_offset"] == first
 
 
-def test_all_topics_resets_every_committed_offset(run: Run, committed: str) -> None:
+def test_all_topics_resets_every_partition_of_the_groups_topics(run: Run, committed: str) -> None:
     done = run(
         "groups", "reset-offsets", committed, "--all-topics", "--to-earliest", "--execute", "-o", "json"
     )
     told = json.loads(done.stdout)
     assert told["executed"] is True
-    assert [(one["partition"], one["new_offset"]) for one in told["partitions"]] == [(0, 0)]
+    assert [(one["partition"], one["new_offset"]) for one in told["partitions"]] == [(0, 0), (1, 0)]
 
 
 def test_reset_offsets_commits_offsets_for_a_group_that_does_not_exist_yet(
