@@ -231,6 +231,38 @@ def test_the_last_correction_replaces_its_letter_whichever_version_was_edited(ka
     assert values(kafka, dlq) == []
 
 
+def test_a_correction_does_not_replace_the_twin_of_its_letter(kafka, topic):
+    origin, dlq, now_ms = topic(), topic(), time.time_ns() // 1_000_000
+    for _ in range(2):
+        kafka.produce(dlq, "tick", headers=[("source", origin)], timestamp_ms=now_ms)
+    assert run(kafka, f"resend {dlq} 0 0 --value tock").exit_code == 0
+    redrive(kafka, f"{dlq} {OWN} --before-offset 1 --purge")
+    redrive(kafka, f"{dlq} {OWN}")
+    assert values(kafka, origin) == [b"tick", b"tock"]
+
+
+def test_letters_that_inherit_a_mark_from_their_record_do_not_replace_each_other(kafka, topic):
+    origin, replies, dlq = topic(), topic(), topic()
+    kafka.produce(origin, "old", headers=[("reply-to", replies)])
+    assert run(kafka, f"resend {origin} 0 0 --value new").exit_code == 0
+    inherited = kafka.records(origin)[-1].headers
+    write(kafka, dlq, [(None, part, [*inherited, ("source", origin.encode())]) for part in (b"a", b"b")])
+    assert redrive(kafka, f"{dlq} {OWN}")["sent"] == {origin: 2}
+
+
+@pytest.mark.parametrize("keeps_name", [True, False])
+def test_a_correction_replaces_its_letter_in_a_copy_with_other_offsets(kafka, topic, keeps_name):
+    origin, dlq = topic(3), topic()
+    write(kafka, dlq, [own_letter(origin, value) for value in (b"gone", b"bad", b"ok")])
+    assert run(kafka, f"resend {dlq} 0 1 --value good").exit_code == 0
+    lines = run(kafka, f"consume {dlq} --offset 1 --exit-at-end -o json").stdout
+    assert run(kafka, f"topics delete {dlq}").exit_code == 0
+    kafka.create_topic(copy := dlq if keeps_name else f"{dlq}-copy")
+    assert run(kafka, f"produce {copy} --input json", text=lines).exit_code == 0
+    redrive(kafka, f"{copy} {OWN}")
+    assert values(kafka, origin) == [b"ok", b"good"]
+
+
 def test_an_edited_record_that_is_no_dead_letter_gets_no_header(kafka, topic):
     kafka.produce(name := topic(), "old", headers=[("source", "web")])
     assert run(kafka, f"resend {name} 0 0 --value new").exit_code == 0
