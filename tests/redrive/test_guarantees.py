@@ -263,6 +263,15 @@ def test_a_correction_replaces_its_letter_in_a_copy_with_other_offsets(kafka, to
     assert values(kafka, origin) == [b"ok", b"good"]
 
 
+@pytest.mark.parametrize("name", ["{}-failed", "{}.DLQ"])
+def test_a_correction_replaces_a_letter_without_headers(kafka, topic, name):
+    kafka.create_topic(dlq := name.format(origin := topic()))
+    kafka.produce(dlq, "bad")
+    assert run(kafka, f"resend {dlq} 0 0 --value good").exit_code == 0
+    redrive(kafka, f"{dlq} --to {origin}")
+    assert contents(kafka.records(origin)) == [(0, None, b"good", [])]
+
+
 def test_an_edited_record_that_is_no_dead_letter_gets_no_header(kafka, topic):
     kafka.produce(name := topic(), "old", headers=[("source", "web")])
     assert run(kafka, f"resend {name} 0 0 --value new").exit_code == 0

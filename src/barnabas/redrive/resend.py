@@ -5,6 +5,7 @@ split and sent again without duplicates or reordering.
 """
 
 import time
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -26,6 +27,7 @@ from barnabas.redrive.dead_letters import (
 )
 from barnabas.redrive.key_placement import AUTO, KeyPlacement
 
+_LETTER_TOPIC: Final = re.compile(r"dl[qt]|dead|fail|error|retry|reject|poison|parking", re.IGNORECASE)
 _TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 _REFUSALS: Final = (*_TOO_LARGE, ErrorCode.INVALID_RECORD)
 _NEVER_FULL_BYTES: Final = 1 << 40
@@ -109,7 +111,7 @@ def with_edits_named(
     new = parse_letter(record._replace(key=copy.key, value=copy.value, headers=tuple(copy.headers)), own)
     if old[:6] == new[:6] or topic in (old.topic, new.topic):
         return copy
-    if not new.topic and not (topic == record.topic and _names_another_topic(cluster, record)):
+    if not new.topic and not (topic == record.topic and _may_be_letter(cluster, record)):
         return copy
     marks = {REPLACES_HEADER: first_version(record)} if topic == record.topic else {}
     if edited := {part for part in Copy._fields if getattr(old, part) != getattr(new, part)}:
@@ -117,8 +119,10 @@ def with_edits_named(
     return copy._replace(headers=[*(one for one in copy.headers if one[0] not in marks), *marks.items()])
 
 
-def _names_another_topic(cluster: Cluster, record: ConsumedRecord) -> bool:
-    """Whether a header's value is the name of a topic, as in the dead letters that services write."""
+def _may_be_letter(cluster: Cluster, record: ConsumedRecord) -> bool:
+    """Whether its topic is named like a dead letter topic, or a header's value is the name of a topic."""
+    if _LETTER_TOPIC.search(record.topic):
+        return True
     names = {topic_name(content) for _, content in record.headers} - {"", record.topic}
     return bool(names) and any(topic.name in names for topic in cluster.topics())
 
