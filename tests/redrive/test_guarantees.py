@@ -320,6 +320,15 @@ def test_an_own_letter_is_corrected_in_place_or_sent_to_its_origin(kafka, topic)
     ]
 
 
+def test_a_corrected_key_goes_to_its_own_partition_when_the_correction_is_resent(kafka, topic):
+    origin, dlq = topic(3), topic()
+    key = next(key for key in KEYS if partition_of(key, 3) != 2)
+    write(kafka, dlq, [own_letter(origin, b"v")])
+    assert run(kafka, f"resend {dlq} 0 0 --key {key.decode()}").exit_code == 0
+    assert run(kafka, f"resend {dlq} 0 1 --to-origin {OWN}").exit_code == 0
+    assert places(kafka, origin) == {(key, partition_of(key, 3))}
+
+
 @pytest.mark.parametrize(
     "chosen",
     [Filter(), Filter("E"), Filter("", "a#>\n"), Filter("E", "", (("h", None), ("", b""), ("i", b"\xff")))],

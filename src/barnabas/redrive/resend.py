@@ -155,7 +155,8 @@ def resend(
     copy = with_edits_named(cluster, record, copy, topic, own)
     if partition is None:
         letter = parse_letter(record, own)
-        known = {letter.topic: letter.partition, record.topic: record.partition}
+        in_origin = None if "key" in letter.edited else letter.partition
+        known = {letter.topic: in_origin, record.topic: record.partition}
         is_correction = topic == record.topic and REPLACES_HEADER in dict(copy.headers)
         preferred = known.get(topic) if copy.key == record.key or is_correction else None
         partition = sender.partition_for(copy.key, preferred, record.partition)
