@@ -7,11 +7,12 @@ import zlib
 import confluent_kafka
 import pytest
 
+from barnabas.cli.consume import Start
 from barnabas.client.partitioner import partition_of
 from barnabas.redrive.dead_letters import REPLACES_HEADER
 from barnabas.redrive.progress import Filter, route_of, route_parts
 from harness.waiting import wait_until
-from tests.redrive.letters import contents, redrive, run, text_headers, values, write
+from tests.redrive.letters import client, contents, redrive, run, text_headers, values, write
 
 DAY_MS = 86_400_000
 KEYS = [f"customer-{number}".encode() for number in range(30)]
@@ -57,6 +58,12 @@ def test_a_copy_has_only_committed_records_and_names_the_open_transaction(kafka,
     assert values(kafka, copy) == [b"paid"]
     waited = run(kafka, "consume payments --from-beginning --idle-exit 0.1")
     assert (waited.stdout, waited.stderr.count("holds back")) == ("paid\n", 1)
+
+
+def test_from_time_passes_over_earlier_records_that_a_transaction_holds_back(kafka, payments):
+    start = Start(offset=None, time_ms=time.time_ns() // 1_000_000 + DAY_MS)
+    with client(kafka) as cluster:
+        assert start.positions(cluster, "payments", [0], read_committed=True) == {0: 6}
 
 
 def test_a_topic_without_an_open_transaction_gets_no_warning(kafka, topic):

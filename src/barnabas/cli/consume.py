@@ -92,10 +92,12 @@ class Start:
         self, cluster: Cluster, topic: str, partitions: list[int], *, read_committed: bool
     ) -> dict[int, int]:
         """Return the first offset to read of each partition."""
-        latest = admin.list_offsets(cluster, topic, partitions, admin.LATEST, read_committed=read_committed)
         if self.time_ms is not None:
+            # Not the last stable offset: what an open transaction holds back is too early as well.
+            ends = admin.list_offsets(cluster, topic, partitions, admin.LATEST)
             found = admin.list_offsets(cluster, topic, partitions, self.time_ms)
-            return {number: latest[number] if offset < 0 else offset for number, offset in found.items()}
+            return {number: ends[number] if offset < 0 else offset for number, offset in found.items()}
+        latest = admin.list_offsets(cluster, topic, partitions, admin.LATEST, read_committed=read_committed)
         if self.offset == "latest":
             return latest
         earliest = admin.list_offsets(cluster, topic, partitions, admin.EARLIEST)
