@@ -140,6 +140,20 @@ def test_the_variable_encodes_only_topics_that_have_a_schema(kafka, run, name):
     assert kafka.records(name)[-1].value == b"raw"
 
 
+@pytest.mark.parametrize("has_subject", [False, True])
+def test_a_copy_under_the_variable_keeps_the_bytes_of_keys_and_values(kafka, run, name, has_subject):
+    line = '{"key": {"id": 1}, "value": {"id": 2}}'
+    run(f"produce {name} --input json --key-schema v1.avsc --value-schema v2.avsc", text=line)
+    if has_subject:
+        run(f"schemas register {name}-copy-value v2.avsc")
+    lines = run(f"consume {name} --from-beginning --exit-at-end -o json").stdout
+    assert "warning" not in run(f"produce {name}-copy --input json", text=lines).stderr
+    unknown = '{"value": {"id": 2}, "key": 1, "key_schema_id": 99999}'
+    assert "line 1: cannot encode" in run(f"produce {name}-copy --input json", text=unknown, code=1).stderr
+    [original], [copy] = kafka.records(name), kafka.records(f"{name}-copy")
+    assert (copy.key, copy.value) == (original.key, original.value)
+
+
 def test_explain_group_decodes_a_long_record_or_names_the_option(kafka, run, name):
     run(f"produce {name} --value-schema bad.avsc", text=json.dumps({"id": "x" * 400}))
     with Consumer(kafka.confluent_config | {"group.id": name}) as consumer:

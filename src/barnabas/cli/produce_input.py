@@ -50,14 +50,14 @@ class RecordInput:
         """Yield the records, and None where the input pauses. Raises InputError."""
         encoder, key, is_json = self.encoder, self.key, self.input_format == "json"
         line_format = self.line_format if self.input_format == "lines" else LineFormat()
-        self._number = 1
+        self._number, keeps_schemas = 1, encoder.keeps_schemas
         for piece in self._pieces():
             if piece is None:
                 yield _PAUSE
                 continue
             if is_json:
                 if piece.strip():
-                    record = record_from_json(piece, self._warn, encoder.parts)
+                    record = record_from_json(piece, self._warn, encoder.parts, keeps_schemas=keeps_schemas)
                     yield encoder.encode(_with_key(_with_partition(record, self.partitions), key))
             elif not line_format.is_blank(piece) and (piece.strip() or not encoder.parts):
                 yield encoder.encode(_with_key(line_format.parse(piece), key))

@@ -67,6 +67,9 @@ class InputRecord:
     key_window: bytes = b""
     """The window of Kafka Streams to append to the key, once that is encoded."""
 
+    schema_ids: tuple[tuple[str, int], ...] = ()
+    """The parts that `consume` has decoded, each with the id of the schema to encode it with again."""
+
 
 class InputError(ValueError):
     """Input that is not a valid record."""
@@ -178,7 +181,11 @@ def bytes_from_json(content: Any) -> bytes | None:
 
 
 def record_from_json(
-    line: bytes, warn: Callable[[str], None] | None = None, as_json: Sequence[str] = ()
+    line: bytes,
+    warn: Callable[[str], None] | None = None,
+    as_json: Sequence[str] = (),
+    *,
+    keeps_schemas: bool = False,
 ) -> InputRecord:
     """Parse a JSON line into a record. `value` is required; topic and offset are ignored.
 
@@ -187,6 +194,7 @@ def record_from_json(
     Args:
         warn: called for unknown fields, and for decoded data that is stored as JSON.
         as_json: the fields ("key", "value") to store as JSON text even if they are strings.
+        keeps_schemas: also treat the other decoded fields so, and note their schema ids.
     Raises:
         InputError: not such a line.
     """
@@ -203,6 +211,8 @@ def record_from_json(
             )
         if warn is not None and (unknown := document.keys() - _JSON_FIELDS):
             warn(f"ignoring the fields {', '.join(sorted(unknown))}; {_WHOLE_LINES}")
+        schema_ids = _schema_ids(document, as_json) if keeps_schemas else {}
+        as_json = (*as_json, *schema_ids)
         for name in ("key", "value"):
             if name in as_json and f"{name}_error" in document:
                 raise InputError(f"its {name} was not decoded, so it cannot be encoded")
@@ -217,6 +227,7 @@ def record_from_json(
             key_message=str(document.get("key_message") or "") or None,
             value_message=str(document.get("value_message") or "") or None,
             key_window=_key_window(document),
+            schema_ids=tuple(schema_ids.items()),
         )
     except json.JSONDecodeError as error:
         hint = f"; {_ONE_PER_LINE}" if error.pos >= len(error.doc) or error.msg == "Extra data" else ""
@@ -227,6 +238,11 @@ def record_from_json(
         raise InputError("the JSON is nested too deeply") from None
     except ValueError as error:
         raise InputError(str(error)) from None
+
+
+def _schema_ids(document: dict[str, Any], left_out: Sequence[str]) -> dict[str, int]:
+    ids = {name: _integer(document, f"{name}_schema_id") for name in ("key", "value") if name not in left_out}
+    return {name: number for name, number in ids.items() if number is not None}
 
 
 def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:

@@ -337,6 +337,7 @@ class Encoder:
 
     def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
         self._encoders: dict[str, Callable[..., bytes]] = {}
+        self._by_id: Callable[[int], Callable[..., bytes]] | None = None
         self._formats = number_formats(options.get("key_format"), options.get("value_format"))
         self._key_window = KEY_FORMATS[options.get("key_format") or "text"].window
         given = [name for name, value in options.items() if value not in (None, ()) and "format" not in name]
@@ -347,6 +348,11 @@ class Encoder:
                 raise click.UsageError(f"--{part}-format excludes --{others[0].replace('_', '-')}")
         self._add_schemas(topic, timeout_s, options, given)
         self.parts = sorted({*self._encoders, *self._formats})
+
+    @property
+    def keeps_schemas(self) -> bool:
+        """Whether a decoded part that has no subject here is encoded with the schema that it came with."""
+        return self._by_id is not None
 
     def _add_schemas(self, topic: str, timeout_s: float, options: dict[str, Any], given: list[str]) -> None:
         if "protos" in given:
@@ -366,6 +372,8 @@ class Encoder:
 
         client = registry_client(options["schema_registry"], timeout_s)
         style = Style(map_entries=options.get("map_entries"), warn=functools.cache(_warn))
+        if is_registry_implied():  # then `consume` has decoded without being asked to
+            self._by_id = functools.cache(functools.partial(client.id_encoder, style=style))
         has_key = any(name.startswith("key") for name in given)
         for part in ("key", "value") if has_key else ("value",):
             if part in self._formats:
@@ -396,7 +404,7 @@ class Encoder:
                 except ValueError as error:
                     raise InputError(f"the {part} does not fit --{part}-format: {error}") from None
                 record = replace(record, **number)
-        for part, encode in self._encoders.items():
+        for part, encode in self._encoders_of(record).items():
             if (data := getattr(record, part)) is not None:
                 try:
                     named = {"message": name} if (name := getattr(record, f"{part}_message")) else {}
@@ -409,6 +417,16 @@ class Encoder:
         if record.key is not None and record.key_window:
             record = replace(record, key=record.key + record.key_window, key_window=b"")
         return record
+
+    def _encoders_of(self, record: InputRecord) -> Mapping[str, Callable[..., bytes]]:
+        if self._by_id is None or not record.schema_ids:
+            return self._encoders
+        from barnabas.registry.errors import RegistryError
+
+        try:
+            return self._encoders | {part: self._by_id(number) for part, number in record.schema_ids}
+        except RegistryError as error:
+            raise InputError(f"cannot encode the record with the schema that it names: {error}") from None
 
     def _with_window_apart(self, record: InputRecord) -> InputRecord:
         """Return the record with the window of a key such as ann@START moved to `key_window`."""

@@ -102,7 +102,11 @@ class RegistryClient:
             raise RegistryError(
                 Code.UNPROCESSABLE, f"only Protobuf has messages, and {subject} is not Protobuf"
             )
-        return partial(serde.encode, schema_id, self.by_id(schema_id), message=message, style=style)
+        return partial(self.id_encoder(schema_id, style), message=message)
+
+    def id_encoder(self, schema_id: int, style: Style = EXACT) -> Callable[..., bytes]:
+        """Return a function that encodes JSON with the schema of this id."""
+        return partial(serde.encode, schema_id, self.by_id(schema_id), style=style)
 
     def register(self, subject: str, schema: Schema) -> int:
         document = self.request("POST", _versions(subject), schema.to_json())
