@@ -188,10 +188,30 @@ def test_a_redrive_whose_progress_is_gone_stops_at_the_copies_of_its_letters(kaf
     redrive(kafka, dlq)
     assert run(kafka, f"groups delete barnabas-redrive-{dlq}").exit_code == 0
     done = run(kafka, f"redrive {dlq} --yes")
-    assert (done.exit_code, "already has a copy" in done.stderr, "--again" in done.stderr) == (1, True, True)
+    assert (done.exit_code, "already has a copy" in done.stderr) == (1, True)
+    assert "--maybe-sent" in done.stderr
     assert (values(kafka, origin), "repeat the command" in done.stderr) == ([b"v"], False)
     assert redrive(kafka, f"{dlq} --again")["sent"] == {origin: 1}
     assert redrive(kafka, dlq)["sent"] == {}
+
+
+@pytest.mark.parametrize("first", ["redrive {} --from-offset 1 --yes", "resend {} 0 1 --to-origin"])
+@pytest.mark.parametrize("age_days", [0, 20])
+def test_new_progress_does_not_hide_the_lost_one_and_the_advice_repeats_nothing_else(kafka, topic, first, age_days):
+    origin, dlq = topic(), topic(retention_ms=-1)
+    old_letter(kafka, dlq, origin, age_days * DAY_MS)
+    redrive(kafka, dlq)
+    assert run(kafka, f"groups delete barnabas-redrive-{dlq}").exit_code == 0
+    if age_days:
+        assert run(kafka, f"topics purge {origin} --confirm {origin}").exit_code == 0
+    kafka.produce(dlq, "new", headers=text_headers(origin, offset=98))
+    assert run(kafka, first.format(dlq)).exit_code == 0
+    done = run(kafka, f"redrive {dlq} --yes")
+    assert (done.exit_code, "--maybe-sent" in done.stderr) == (1, True)
+    assert [redrive(kafka, f"{dlq} --maybe-sent")["sent"] for _ in range(2)] == [{origin: 1}, {}]
+    assert values(kafka, origin).count(b"new") == 1
+    kafka.produce(dlq, "late", headers=text_headers(origin, offset=97), timestamp_ms=1)
+    assert redrive(kafka, dlq)["sent"] == {origin: 1}
 
 
 def test_an_old_copy_is_found_behind_newer_records(kafka, topic):

@@ -81,6 +81,9 @@ _HINTS = {
 @click.option("--to", type=TopicName(), default="", help="Send them to this topic instead of their origins.")
 @click.option("--again", is_flag=True, help="Also send the letters that an earlier redrive sent.")
 @click.option(
+    "--maybe-sent", is_flag=True, help="Also send those that a redrive with lost progress may have sent."
+)
+@click.option(
     "--prefer",
     type=click.Choice(["origin", "letter"]),
     help="Whose version to send if a letter differs from its record.  [default: ask; with --yes, letter]",
@@ -102,6 +105,7 @@ def command(
     origin: str,
     to: str,
     again: bool,
+    maybe_sent: bool,
     group: str,
     dry_run: bool,
     yes: bool,
@@ -144,6 +148,7 @@ def command(
         begin = partial(Redrive, cluster, topic, spans, to=to, origin=origin, again=again, group=group)
         begin = partial(begin, exception=exception, superseded=superseded, partitioner=partitioner)
         begin = partial(begin, own=OwnHeaders(topic_header, partition_header), headers=headers)
+        begin = partial(begin, maybe_sent=maybe_sent)
         deletion = _Deletion(cluster, topic, spans, group, to) if purges else None
         if dry_run or not yes:
             tally = _preview(begin(prefer=prefer or "letter"), deletion, output, names_letters=dry_run)

@@ -1,10 +1,11 @@
-"""Stops a redrive that has no progress, if an earlier one sent its letters or may have.
+"""Stops a redrive at letters that are older than its progress, if an earlier one sent them or may have.
 
 Progress is a committed offset, so it expires, and a user can delete its group. It can only have expired for
 letters that are older than the retention of offsets. Their copies are looked for in the part of the
 destination that is as old. For any letters, the destination's newest records are looked at too.
 """
 
+import math
 import time
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import suppress
@@ -24,7 +25,7 @@ from barnabas.redrive.decision import CLOCK_SKEW_MS, LETTER_HEADER, stamp
 _DEFAULT_RETENTION_MINUTES: Final = 7 * 24 * 60
 _NEWEST_OFFSETS: Final = 200
 _OLD_OFFSETS_MAX: Final = 1_000_000
-_ADVICE: Final = "--again sends the letters anyway, and --from-time or --from-offset leaves out the old ones"
+_ADVICE: Final = "--maybe-sent sends such letters anyway, and --from-time or --from-offset leaves out the old ones"
 
 
 class LostProgress:
@@ -34,40 +35,48 @@ class LostProgress:
         self._cluster = cluster
         self._prefix = stamp((topic, ""))
         self._copied_ms: dict[tuple[str, bytes], int] = {}  # by destination and letter
-        self._checked_from_ms: dict[str, int] = {}
+        self._looked: dict[str, tuple[int, bool]] = {}  # by destination: since when, and `_look`'s result
 
     @cached_property
-    def _expired_before_ms(self) -> int:
+    def _retention_ms(self) -> int:
         minutes = _DEFAULT_RETENTION_MINUTES
         broker = configs.Resource(kind=ConfigResourceType.BROKER, name=str(self._cluster.broker_ids()[0]))
         with suppress(BrokerError):  # few users may describe a broker
             for config in configs.describe_if_possible(self._cluster, broker) or ():
                 if config.name == "offsets.retention.minutes" and config.value:
                     minutes = int(config.value)
-        return time.time_ns() // 1_000_000 - minutes * 60_000
+        return minutes * 60_000
 
-    def check(self, destination: str, letters: Sequence[ConsumedRecord]) -> Iterator[None]:
-        """Raise ChoiceNeededError unless nothing suggests that the letters were sent. Yields as it reads."""
-        oldest_ms = min([self._expired_before_ms, *(letter.timestamp_ms for letter in letters)])
-        is_certain = True
-        if destination not in self._checked_from_ms or oldest_ms < self._checked_from_ms[destination]:
-            is_certain = yield from self._look(destination, oldest_ms)
-            self._checked_from_ms[destination] = oldest_ms
+    @cached_property
+    def _expired_before_ms(self) -> int:
+        return time.time_ns() // 1_000_000 - self._retention_ms
+
+    def check(self, destination: str, letters: Sequence[ConsumedRecord], began_ms: int | None) -> Iterator[None]:
+        """Raise ChoiceNeededError unless nothing suggests that the letters were sent. Yields as it reads.
+
+        Args:
+            began_ms: when their partition's progress began, which covers all since then; None if it has none.
+        """
+        expired_ms = self._expired_before_ms if began_ms is None else began_ms - self._retention_ms
+        old_ms = [letter.timestamp_ms for letter in letters if letter.timestamp_ms < expired_ms]
+        since_ms = min(old_ms, default=self._expired_before_ms)
+        if destination not in self._looked or since_ms < self._looked[destination][0]:
+            self._looked[destination] = since_ms, (yield from self._look(destination, since_ms))
         for letter in letters:
             copied_ms = self._copied_ms.get((destination, stamp(letter[:3])))
             # An older copy is of a letter in an earlier topic of the same name.
-            if copied_ms is not None and copied_ms >= letter.timestamp_ms:
+            if copied_ms is not None and letter.timestamp_ms <= copied_ms < (began_ms or math.inf):
                 raise ChoiceNeededError(
                     f"{destination} already has a copy of {letter.topic}-{letter.partition} offset "
                     f"{letter.offset}, but the progress of that redrive has expired or is in another group",
-                    "again",
+                    "maybe_sent",
                     _ADVICE,
                 )
-        if not is_certain:
+        if old_ms and not self._looked[destination][1]:
             raise ChoiceNeededError(
                 "the letters are so old that the progress of an earlier redrive may have expired, and "
                 f"{destination} cannot show whether it got them",
-                "again",
+                "maybe_sent",
                 _ADVICE,
             )
 

@@ -15,6 +15,7 @@ drops it when it saves, so whatever it has written is unproven.
 import base64
 import json
 import secrets
+import time
 import zlib
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
@@ -25,7 +26,7 @@ from typing import Any, Final, NamedTuple
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
-from barnabas.client import groups
+from barnabas.client import admin, groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
@@ -170,6 +171,13 @@ def _ends(ranges: Ranges) -> dict[str, int]:
     return ends
 
 
+class Beginning(NamedTuple):
+    """The time and the partition's end at a first save. A lost progress may have covered earlier letters."""
+
+    time_ms: int
+    end_offset: int
+
+
 @dataclass(slots=True)
 class PartitionProgress:
     """The progress in one partition of a dead letter topic.
@@ -180,6 +188,7 @@ class PartitionProgress:
         destination_ids: destination -> the id that was stored with its sent ranges.
         unproven_before: destination -> the offset below which its ranges were recorded without an id.
         recreated_before: destination -> the offset below which letters are older than its recreation.
+        began: when this progress was first saved, or None if an earlier release did that, or nobody has.
     """
 
     sent: Ranges = field(default_factory=Ranges)
@@ -188,6 +197,7 @@ class PartitionProgress:
     destination_ids: dict[str, str] = field(default_factory=dict)
     unproven_before: dict[str, int] = field(default_factory=dict)
     recreated_before: dict[str, int] = field(default_factory=dict)
+    began: Beginning | None = None
 
     @property
     def unproven(self) -> Ranges:
@@ -301,6 +311,8 @@ class ProgressStore:
             progress.recreated_before = {
                 name: int(end) for name, end in document.get("recreated", {}).items()
             }
+            if began := document.get("began"):
+                progress.began = Beginning(*map(int, began))
             if "destinations" in document:
                 for name, (topic_id, offset) in zip(
                     sorted(_ends(sent)), document["destinations"], strict=True
@@ -336,6 +348,9 @@ class ProgressStore:
             raise ClientError(f"another redrive of {self._topic} is running, or its group was changed")
 
     def save(self, partition: int, position: int, progress: PartitionProgress) -> None:
+        if partition not in self._stored:
+            end = admin.list_offsets(self._cluster, self._topic, [partition], admin.LATEST)[partition]
+            progress.began = Beginning(time.time_ns() // 1_000_000, end)
         document = {
             "version": _VERSION,
             "writer": self._writer,
@@ -344,7 +359,9 @@ class ProgressStore:
             "unsure": progress.unsure.steps(),
             "since_ms": progress.unsure_since_ms,
         }
+        optional: dict[str, object]
         optional = {"destinations": self._destination_rows(progress), "recreated": progress.recreated_before}
+        optional |= {"began": progress.began} if progress.began else {}
         try:
             self._commit(partition, position, document | optional)
         except BrokerError as error:

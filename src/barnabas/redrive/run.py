@@ -116,6 +116,7 @@ class Redrive:
         to: a topic for all letters, instead of their origins.
         origin: take only the letters from this topic, or with NO_ORIGIN those that name none.
         again: also take the letters that were sent before.
+        maybe_sent: also take the letters that an earlier redrive may have sent, whose progress is lost.
         exception: take only the letters with this root cause.
         prefer: whose version of a record is sent if they differ, the "letter" or the "origin".
         superseded: also send the letters whose key has changed in a compacted origin, or may have.
@@ -135,6 +136,7 @@ class Redrive:
         to: str = "",
         origin: str = "",
         again: bool = False,
+        maybe_sent: bool = False,
         group: str = "",
         exception: str = "",
         prefer: str = "letter",
@@ -143,6 +145,8 @@ class Redrive:
         own: OwnHeaders = NO_OWN_HEADERS,
         headers: Sequence[tuple[str, bytes | None]] = (),
     ) -> None:
+        if again and (exception or headers):  # the progress could not say which letters are left
+            raise ClientError("letters that were sent before cannot be selected by exception or header")
         chosen = Filter(exception, own.topic, tuple(headers))
         self._choices, self._partitioner = Choices(to, chosen, prefer, superseded), partitioner
         self._own, self._corrections, self._lost = own, Corrections(), LostProgress(cluster, topic)
@@ -152,10 +156,7 @@ class Redrive:
         if to:
             user_topic(cluster, to)
         self._store = ProgressStore(cluster, topic, group or default_group(topic))
-        self._unrecorded = set() if again else {one for one in spans if not self._store.has(one)}
-        if again and (exception or headers) and any(map(self._store.has, spans)):
-            # The progress could not say which letters are left.
-            raise ClientError("letters that were sent before cannot be selected by exception or header")
+        self._checks_lost = not (again or maybe_sent)
         self._obstacles: dict[str, str] = {}
         self._unreadable: set[str] = set()
         self._senders: dict[str, Sender] = {}
@@ -188,7 +189,7 @@ class Redrive:
                     for _ in pauses(self._investigate(chunk, recall)):
                         yield []
                     items = [self._decide(evidence) for evidence in chunk]
-                    for _ in pauses(self._check(items)):
+                    for _ in pauses(self._check(items, progress)):
                         yield []
                     if is_preview:
                         self._deliver(chunk, items, is_preview=True)
@@ -358,7 +359,7 @@ class Redrive:
     def _decide(self, evidence: Evidence) -> Item:
         return decide(evidence, self._choices, self._copies.fingerprints)
 
-    def _check(self, items: Sequence[Item]) -> Iterator[None]:
+    def _check(self, items: Sequence[Item], progress: PartitionProgress) -> Iterator[None]:
         """Raise ChoiceNeededError if sending the items would rest on a guess. Yields as it reads."""
         unrecorded: dict[str, list[ConsumedRecord]] = {}
         for item in items:
@@ -372,10 +373,16 @@ class Redrive:
                     "--superseded sends the letters anyway",
                 )
             self._partition_of(item)
-            if item.record.partition in self._unrecorded:
+            if self._checks_lost and self._precedes(item.record, progress):
                 unrecorded.setdefault(item.destination, []).append(item.record)
         for destination, letters in unrecorded.items():
-            yield from self._lost.check(destination, letters)
+            yield from self._lost.check(destination, letters, progress.began.time_ms if progress.began else None)
+
+    def _precedes(self, record: ConsumedRecord, progress: PartitionProgress) -> bool:
+        """Whether a letter is older than its partition's progress, so that a lost one may have covered it."""
+        if progress.began is None:
+            return not self._store.has(record.partition)
+        return record.offset < progress.began.end_offset
 
     def _partition_of(self, item: Item) -> int:
         if (topic := item.destination) not in self._senders:
@@ -518,7 +525,7 @@ def prepare_letter(
                 return items[0], warnings + [f"{FACTS[name]}." for name in items[0].facts]
             warnings = [SENT_BEFORE]
         except ChoiceNeededError as error:
-            if error.option != "again":
+            if error.option != "maybe_sent":
                 raise
             warnings = [MAYBE_SENT_BEFORE]
     raise ClientError("the letter is not committed")

@@ -3,7 +3,7 @@
 _ADVICE = {
     "partitioner": "Choose it under “Partition keys like”.",
     "superseded": "To send the letters anyway, check “Also over newer values”.",
-    "again": "To send the letters anyway, check “Also those sent before”.",
+    "maybe_sent": "To send the letters anyway, check “Also those maybe sent”.",
 }
 
 

@@ -25,7 +25,7 @@ _RETRY_S = 30.0
 
 def _redrive(visit: Visit, cluster: Cluster, spans: Mapping[int, range]) -> Redrive:
     options: Row = {name: visit.text(name).strip() for name in ("to", "origin", "group", "exception")}
-    options |= {name: bool(visit.text(name)) for name in ("again", "superseded")}
+    options |= {name: bool(visit.text(name)) for name in ("again", "maybe_sent", "superseded")}
     options |= {"prefer": visit.choice("prefer", "origin", "letter"), "partitioner": visit.partitioner(AUTO)}
     options |= {"own": own_headers(visit), "headers": wanted_headers(visit)}
     return Redrive(cluster, visit.text("topic"), spans, **options)
