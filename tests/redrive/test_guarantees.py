@@ -9,8 +9,11 @@ import pytest
 
 from barnabas.cli.consume import Start
 from barnabas.client.partitioner import partition_of
+from barnabas.redrive import corrections
 from barnabas.redrive.dead_letters import REPLACES_HEADER
 from barnabas.redrive.progress import Filter, route_of, route_parts
+from barnabas.redrive.run import Redrive
+from harness.console import Visitor
 from harness.waiting import wait_until
 from tests.redrive.letters import client, contents, redrive, run, text_headers, values, write
 
@@ -297,6 +300,14 @@ def test_a_correction_replaces_a_letter_without_headers(kafka, topic, name):
     assert run(kafka, f"resend {dlq} 0 0 --value good").exit_code == 0
     redrive(kafka, f"{dlq} --to {origin}")
     assert contents(kafka.records(origin)) == [(0, None, b"good", [])]
+
+
+def test_a_long_search_for_corrections_can_be_stopped(kafka, topic, monkeypatch):
+    origin, dlq = topic(), topic()
+    write(kafka, dlq, [(None, b"v", text_headers(origin, offset=99))] * 3)
+    monkeypatch.setattr(corrections, "_PAUSE_OFFSETS", 2)
+    with client(kafka) as cluster:
+        assert next(Redrive(cluster, dlq, {0: range(1)}).run(is_preview=True)) == []
 
 
 def test_an_edited_record_that_is_no_dead_letter_gets_no_header(kafka, topic):

@@ -16,6 +16,7 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.selection import Selection, read_offsets
 from barnabas.redrive.dead_letters import REPLACES_HEADER
 
+_PAUSE_OFFSETS: Final = 20_000
 _MARK: Final = re.compile(rb"([A-Za-z0-9._-]+):(\d{1,10}):(\d{1,19}):([0-9a-f]+)")
 
 
@@ -59,18 +60,21 @@ class Corrections:
         self._moved: set[str] = set()  # the hashes of corrected letters that are not where their marks say
 
     def scan(self, cluster: Cluster, topic: str) -> Iterator[None]:
-        """Read the whole topic, and yield after each record that is decoded. Raises ClientError."""
+        """Read the whole topic, and yield now and then if it is long. Raises ClientError."""
         wanted, spans = REPLACES_HEADER.encode(), Selection().spans(cluster, topic, read_committed=True)
         for partition, span in spans.items():
-            for record in read_offsets(
-                cluster, topic, partition, span, read_committed=True, containing=wanted
-            ):
-                if mark := _mark_in(record):
-                    self._last[mark] = max(_order(record), self._last.get(mark, _order(record)))
-                yield
-        yield from self._find_moved(cluster, topic, spans)
+            for start in span[::_PAUSE_OFFSETS]:  # most batches are skipped, so records cannot be counted
+                if start > span.start:
+                    yield
+                part = range(start, min(start + _PAUSE_OFFSETS, span.stop))
+                for record in read_offsets(
+                    cluster, topic, partition, part, read_committed=True, containing=wanted
+                ):
+                    if mark := _mark_in(record):
+                        self._last[mark] = max(_order(record), self._last.get(mark, _order(record)))
+        self._find_moved(cluster, topic, spans)
 
-    def _find_moved(self, cluster: Cluster, topic: str, spans: Mapping[int, range]) -> Iterator[None]:
+    def _find_moved(self, cluster: Cluster, topic: str, spans: Mapping[int, range]) -> None:
         places: dict[int, dict[int, set[str]]] = {}
         for mark in self._last:
             span = spans.get(mark.partition, range(0))
@@ -81,7 +85,6 @@ class Corrections:
         for partition, contents in places.items():
             for record in read_offsets(cluster, topic, partition, sorted(contents), read_committed=True):
                 self._moved |= contents[record.offset] - {_mark_for(record).content}
-                yield
 
     def is_replaced(self, record: ConsumedRecord) -> bool:
         if not self._last:

@@ -170,7 +170,7 @@ class Redrive:
         Stopping at a yield leaves nothing unsure.
         """
         recall = iter(()) if self._again else self._recall_sent()
-        for _ in pauses(self._corrections.scan(self._cluster, self._topic)):
+        for _ in self._corrections.scan(self._cluster, self._topic):
             yield []
         if self._again and not is_preview:
             self._forget_sent()
