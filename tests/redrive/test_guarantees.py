@@ -310,6 +310,16 @@ def test_a_long_search_for_corrections_can_be_stopped(kafka, topic, monkeypatch)
         assert next(Redrive(cluster, dlq, {0: range(1)}).run(is_preview=True)) == []
 
 
+def test_the_console_does_not_call_a_replaced_letter_sent(kafka, topic):
+    origin, dlq, get = topic(), topic(), Visitor(kafka.console_url)
+    write(kafka, dlq, [(None, b"bad", text_headers(origin, offset=99))])
+    assert run(kafka, f"resend {dlq} 0 0 --value good").exit_code == 0
+    redrive(kafka, dlq)
+    letter, correction = (get(f"/record?topic={dlq}&partition=0&offset={at}")[1] for at in (0, 1))
+    assert ("Replaced by a correction" in letter, f"Sent to {origin}" in letter) == (True, False)
+    assert f"Sent to {origin}" in correction
+
+
 def test_an_edited_record_that_is_no_dead_letter_gets_no_header(kafka, topic):
     kafka.produce(name := topic(), "old", headers=[("source", "web")])
     assert run(kafka, f"resend {name} 0 0 --value new").exit_code == 0

@@ -1,10 +1,12 @@
 """What the pages of a record, a resend and a redrive share about dead letters."""
 
+import time
 from contextlib import suppress
 from typing import NamedTuple
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
+from barnabas.redrive.corrections import Corrections
 from barnabas.redrive.dead_letters import Letter, OwnHeaders
 from barnabas.redrive.progress import ProgressStore, default_group
 from barnabas.redrive.run import SENT_BEFORE, prepare_letter
@@ -22,13 +24,26 @@ def own_headers(visit: Visit) -> OwnHeaders:
     return OwnHeaders(visit.text("topic_header").strip(), visit.text("partition_header").strip())
 
 
+def _is_replaced(visit: Visit, record: ConsumedRecord) -> bool:
+    """Whether a correction is found in the time that a page has."""
+    corrections, deadline_s = Corrections(), time.monotonic() + _STATUS_S
+    with suppress(ClientError):
+        for _ in corrections.scan(visit.cluster, record.topic):
+            if time.monotonic() > deadline_s:
+                break
+    return corrections.is_replaced(record)
+
+
 def letter_status(visit: Visit, record: ConsumedRecord, letter: Letter) -> LetterStatus:
     """Return whether a dead letter was sent."""
     group = visit.text("group")
     with suppress(ClientError):
         store = ProgressStore(visit.cluster, record.topic, group or default_group(record.topic))
         progress = store.load(record.partition)
-        if topics := progress.sent.destinations(letter, record.offset):
+        topics = progress.sent.destinations(letter, record.offset)
+        if _is_replaced(visit, record):  # the progress counts it as sent
+            return LetterStatus("Replaced by a correction", may_be_sent=bool(topics))
+        if topics:
             return LetterStatus(f"Sent to {', '.join(sorted(topics))}", may_be_sent=True)
         unsure = progress.unsure.destinations(letter, record.offset)
         with suppress(ClientError):
