@@ -409,6 +409,13 @@ def test_a_file_with_a_record_that_is_too_large_is_not_sent_unless_it_is_compres
     assert len(values(kafka, name)) == 2
 
 
+def test_a_file_is_not_sent_to_a_compacted_topic_if_a_record_lacks_its_key(kafka, topic, tmp_path):
+    (file := tmp_path / "in.jsonl").write_text('{"key": "k", "partition": 0, "value": 1}\n' + json_lines(1))
+    done = run(kafka, f"produce {(name := topic(2, cleanup_policy='compact'))} {file} --input json")
+    assert (done.exit_code, "line 2: the record has no key" in done.stderr) == (1, True)
+    assert values(kafka, name) == []
+
+
 def test_the_error_for_a_pipe_says_which_lines_were_sent(kafka, topic):
     done = run(kafka, f"produce {(name := topic())} --input json", text=json_lines(0, 0, 1, 0))
     assert "Lines 1 to 2 were sent, so continue with line 3" in done.stderr

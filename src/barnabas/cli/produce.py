@@ -35,7 +35,6 @@ from barnabas.cli.record_text import (
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import Encoder, encoding_options
 from barnabas.client import configs
-from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Producer
 from barnabas.protocol.compression import Codec
@@ -209,16 +208,11 @@ def command(
         _check_partition(partition, producer.partitions)
         count = None if repartition or partition is not None else producer.partitions
         source = RecordInput(file, input_format, delimiter, line_format, encoder, key, count, linger)
-        source.check_file(partial(_record_bytes_max, cluster, topic) if codec == "none" else lambda: None)
+        source.check_file(partial(configs.topic_values, cluster, topic), is_compressed=codec != "none")
         with source.naming_what_was_sent():
             _produce(producer, source.records(), partition, fixed_headers, progress)
     if output == "json":
         print_json(_summary(topic, progress, delivered))
-
-
-def _record_bytes_max(cluster: Cluster, topic: str) -> int | None:
-    text = configs.topic_values(cluster, topic).get("max.message.bytes")
-    return None if text is None else int(text)
 
 
 @contextmanager

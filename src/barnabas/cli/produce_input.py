@@ -5,7 +5,7 @@ A regular file is read twice, so that none of it is sent unless all of it is val
 
 import os
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import IO
@@ -63,17 +63,22 @@ class RecordInput:
                 yield encoder.encode(_with_key(line_format.parse(piece), key))
             self._number += 1
 
-    def check_file(self, record_bytes_max: Callable[[], int | None]) -> None:
+    def check_file(self, topic_config: Callable[[], Mapping[str, str]], *, is_compressed: bool) -> None:
         """Raise CommandFailed if the input is a regular file that cannot be sent whole."""
         if self.input_format == "whole" or not _is_regular_file(self.file):
             return
         start, largest_bytes = os.lseek(self.file.fileno(), 0, os.SEEK_CUR), 0
+        config = topic_config()
+        needs_keys = "compact" in config.get("cleanup.policy", "")
         try:
             for record in filter(None, self.records()):
+                if needs_keys and record.key is None:
+                    raise InputError("the record has no key, and a compacted topic needs one")
                 largest_bytes = max(largest_bytes, len(record.key or b"") + len(record.value or b""))
         except InputError as error:
             raise self._failure(error, _NOTHING_SENT) from error
-        if (limit := record_bytes_max()) is not None and largest_bytes + HEADER_BYTES > limit:
+        limit = int(config.get("max.message.bytes", 0))
+        if limit and not is_compressed and largest_bytes + HEADER_BYTES > limit:
             raise CommandFailed(
                 f"the file has a record of {largest_bytes:,} bytes, too large for the topic's "
                 f"max.message.bytes of {limit:,}; raise that, or compress with --codec. {_NOTHING_SENT}"
