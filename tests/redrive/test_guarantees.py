@@ -200,7 +200,9 @@ def test_a_redrive_whose_progress_is_gone_stops_at_the_copies_of_its_letters(kaf
 
 @pytest.mark.parametrize("first", ["redrive {} --from-offset 1 --yes", "resend {} 0 1 --to-origin"])
 @pytest.mark.parametrize("age_days", [0, 20])
-def test_new_progress_does_not_hide_the_lost_one_and_the_advice_repeats_nothing_else(kafka, topic, first, age_days):
+def test_new_progress_does_not_hide_the_lost_one_and_the_advice_repeats_nothing_else(
+    kafka, topic, first, age_days
+):
     origin, dlq = topic(), topic(retention_ms=-1)
     old_letter(kafka, dlq, origin, age_days * DAY_MS)
     redrive(kafka, dlq)

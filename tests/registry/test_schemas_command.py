@@ -1,5 +1,6 @@
 """`barnabas schemas`, BARNABAS_SCHEMA_REGISTRY, and the records and keys that need a format to be read."""
 
+import html
 import itertools
 import json
 import uuid
@@ -12,6 +13,8 @@ from barnabas.cli.root import root
 from barnabas.registry.client import RegistryClient
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.testing import KafkaBroker
+from harness.console import Visitor
+from harness.waiting import wait_until
 from tests.redrive.letters import write
 
 _NUMBERS = itertools.count()
@@ -19,7 +22,7 @@ _NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def kafka():
-    with KafkaBroker(schema_registry=True) as broker:
+    with KafkaBroker(schema_registry=True, console=True) as broker:
         yield broker
 
 
@@ -161,6 +164,18 @@ def test_explain_group_decodes_a_long_record_or_names_the_option(kafka, run, nam
     line = f"explain group {name} --min-duration 0"
     assert """value '{"id":"xxx""" in run(line).stdout
     assert "add --schema-registry URL" in run(f"{line} --schema-registry=").stderr
+
+
+@pytest.mark.slow  # a finding takes 40 seconds
+def test_the_page_of_a_stuck_group_decodes_its_record(kafka, run, name):
+    run(f"produce {name} --value-schema bad.avsc", text=json.dumps({"id": "x" * 400}))
+    get, path = Visitor(kafka.console_url), f"/group?group={name}"
+    config = {"group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
+    with Consumer(kafka.confluent_config | config) as consumer:
+        consumer.subscribe([name])
+        assert consumer.poll(30) is not None
+        wait_until(lambda: "Record 0: " in get(path)[1], "a finding")
+        assert """value '{"id":"xxx""" in html.unescape(get(path)[1])
 
 
 @pytest.mark.parametrize(

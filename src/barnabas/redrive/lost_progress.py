@@ -25,7 +25,9 @@ from barnabas.redrive.decision import CLOCK_SKEW_MS, LETTER_HEADER, stamp
 _DEFAULT_RETENTION_MINUTES: Final = 7 * 24 * 60
 _NEWEST_OFFSETS: Final = 200
 _OLD_OFFSETS_MAX: Final = 1_000_000
-_ADVICE: Final = "--maybe-sent sends such letters anyway, and --from-time or --from-offset leaves out the old ones"
+_ADVICE: Final = (
+    "--maybe-sent sends such letters anyway, and --from-time or --from-offset leaves out the old ones"
+)
 
 
 class LostProgress:
@@ -51,7 +53,9 @@ class LostProgress:
     def _expired_before_ms(self) -> int:
         return time.time_ns() // 1_000_000 - self._retention_ms
 
-    def check(self, destination: str, letters: Sequence[ConsumedRecord], began_ms: int | None) -> Iterator[None]:
+    def check(
+        self, destination: str, letters: Sequence[ConsumedRecord], began_ms: int | None
+    ) -> Iterator[None]:
         """Raise ChoiceNeededError unless nothing suggests that the letters were sent. Yields as it reads.
 
         Args:

@@ -4,8 +4,8 @@ One batch is in flight at a time. A broker takes or refuses a batch as a whole, 
 split and sent again without duplicates or reordering.
 """
 
-import time
 import re
+import time
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

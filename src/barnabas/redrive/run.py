@@ -376,7 +376,9 @@ class Redrive:
             if self._checks_lost and self._precedes(item.record, progress):
                 unrecorded.setdefault(item.destination, []).append(item.record)
         for destination, letters in unrecorded.items():
-            yield from self._lost.check(destination, letters, progress.began.time_ms if progress.began else None)
+            yield from self._lost.check(
+                destination, letters, progress.began.time_ms if progress.began else None
+            )
 
     def _precedes(self, record: ConsumedRecord, progress: PartitionProgress) -> bool:
         """Whether a letter is older than its partition's progress, so that a lost one may have covered it."""

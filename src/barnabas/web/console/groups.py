@@ -9,16 +9,20 @@ from dataclasses import asdict
 from barnabas.client import groups, share_groups, transactions
 from barnabas.client.admin import offsets_at
 from barnabas.client.cluster import Cluster, PartitionInfo, Retry
+from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
+from barnabas.client.selection import read_record
 from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
+from barnabas.diagnosis.decoded_records import decoded_records
 from barnabas.diagnosis.evidence import Evidence
-from barnabas.diagnosis.findings import Status
+from barnabas.diagnosis.findings import Diagnosis, Status
 from barnabas.diagnosis.lag import partition_lags
 from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.overview import rank
 from barnabas.web.console.history import Points
+from barnabas.web.console.schemas import RecordDecoder
 from barnabas.web.console.visit import InputError, Row, Visit
 
 SORTED_GROUPS_MAX = 500
@@ -160,6 +164,22 @@ def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:
     return 0 if partition.is_drained or not partition.lag else None
 
 
+def _decoded(visit: Visit, diagnosis: Diagnosis) -> Diagnosis:
+    decoder = RecordDecoder(visit)
+
+    def text(data: bytes | None, name: str) -> bytes | None:
+        part = decoder.part(None if data is None else {"data": data, "size": len(data)}, name)
+        return None if part is None else bytes(part["data"])
+
+    def read_whole(record: ConsumedRecord) -> ConsumedRecord:
+        is_encoded = decoder.takes("key", record.key) or decoder.takes("value", record.value)
+        return read_record(visit.cluster, *record[:3]) if is_encoded else record
+
+    return decoded_records(
+        diagnosis, lambda one: (text(one.key, "key"), text(one.value, "value")), read_whole
+    )
+
+
 def group(visit: Visit) -> Row:
     evidence, diagnosis = visit.console.diagnoses.check(
         visit.login, Collector(LiveSource(visit.cluster)), visit.text("group")
@@ -187,7 +207,7 @@ def group(visit: Visit) -> Row:
     ]
     return {
         "info": info,
-        "diagnosis": diagnosis,
+        "diagnosis": _decoded(visit, diagnosis),
         "gaps": Visibility(visit.cluster).topics(with_names=False),
         "lag": _total(rows),
         "history": _record_lag(visit, info.group_id, _total(rows)),
