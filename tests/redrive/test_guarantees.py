@@ -7,11 +7,15 @@ import zlib
 import confluent_kafka
 import pytest
 
+from barnabas.cli.consume import Start
 from barnabas.client.partitioner import partition_of
+from barnabas.redrive import corrections
 from barnabas.redrive.dead_letters import REPLACES_HEADER
 from barnabas.redrive.progress import Filter, route_of, route_parts
+from barnabas.redrive.run import Redrive
+from harness.console import Visitor
 from harness.waiting import wait_until
-from tests.redrive.letters import contents, redrive, run, text_headers, values, write
+from tests.redrive.letters import client, contents, redrive, run, text_headers, values, write
 
 DAY_MS = 86_400_000
 KEYS = [f"customer-{number}".encode() for number in range(30)]
@@ -57,6 +61,12 @@ def test_a_copy_has_only_committed_records_and_names_the_open_transaction(kafka,
     assert values(kafka, copy) == [b"paid"]
     waited = run(kafka, "consume payments --from-beginning --idle-exit 0.1")
     assert (waited.stdout, waited.stderr.count("holds back")) == ("paid\n", 1)
+
+
+def test_from_time_passes_over_earlier_records_that_a_transaction_holds_back(kafka, payments):
+    start = Start(offset=None, time_ms=time.time_ns() // 1_000_000 + DAY_MS)
+    with client(kafka) as cluster:
+        assert start.positions(cluster, "payments", [0], read_committed=True) == {0: 6}
 
 
 def test_a_topic_without_an_open_transaction_gets_no_warning(kafka, topic):
@@ -181,10 +191,32 @@ def test_a_redrive_whose_progress_is_gone_stops_at_the_copies_of_its_letters(kaf
     redrive(kafka, dlq)
     assert run(kafka, f"groups delete barnabas-redrive-{dlq}").exit_code == 0
     done = run(kafka, f"redrive {dlq} --yes")
-    assert (done.exit_code, "already has a copy" in done.stderr, "--again" in done.stderr) == (1, True, True)
+    assert (done.exit_code, "already has a copy" in done.stderr) == (1, True)
+    assert "--maybe-sent" in done.stderr
     assert (values(kafka, origin), "repeat the command" in done.stderr) == ([b"v"], False)
     assert redrive(kafka, f"{dlq} --again")["sent"] == {origin: 1}
     assert redrive(kafka, dlq)["sent"] == {}
+
+
+@pytest.mark.parametrize("first", ["redrive {} --from-offset 1 --yes", "resend {} 0 1 --to-origin"])
+@pytest.mark.parametrize("age_days", [0, 20])
+def test_new_progress_does_not_hide_the_lost_one_and_the_advice_repeats_nothing_else(
+    kafka, topic, first, age_days
+):
+    origin, dlq = topic(), topic(retention_ms=-1)
+    old_letter(kafka, dlq, origin, age_days * DAY_MS)
+    redrive(kafka, dlq)
+    assert run(kafka, f"groups delete barnabas-redrive-{dlq}").exit_code == 0
+    if age_days:
+        assert run(kafka, f"topics purge {origin} --confirm {origin}").exit_code == 0
+    kafka.produce(dlq, "new", headers=text_headers(origin, offset=98))
+    assert run(kafka, first.format(dlq)).exit_code == 0
+    done = run(kafka, f"redrive {dlq} --yes")
+    assert (done.exit_code, "--maybe-sent" in done.stderr) == (1, True)
+    assert [redrive(kafka, f"{dlq} --maybe-sent")["sent"] for _ in range(2)] == [{origin: 1}, {}]
+    assert values(kafka, origin).count(b"new") == 1
+    kafka.produce(dlq, "late", headers=text_headers(origin, offset=97), timestamp_ms=1)
+    assert redrive(kafka, dlq)["sent"] == {origin: 1}
 
 
 def test_an_old_copy_is_found_behind_newer_records(kafka, topic):
@@ -229,6 +261,65 @@ def test_the_last_correction_replaces_its_letter_whichever_version_was_edited(ka
     assert redrive(kafka, f"{dlq} --purge")["replaced"] == 3
     assert contents(kafka.records(origin)) == [(0, b"k", b"ok", []), (0, b"k", b"third", [])]
     assert values(kafka, dlq) == []
+
+
+def test_a_correction_does_not_replace_the_twin_of_its_letter(kafka, topic):
+    origin, dlq, now_ms = topic(), topic(), time.time_ns() // 1_000_000
+    for _ in range(2):
+        kafka.produce(dlq, "tick", headers=[("source", origin)], timestamp_ms=now_ms)
+    assert run(kafka, f"resend {dlq} 0 0 --value tock").exit_code == 0
+    redrive(kafka, f"{dlq} {OWN} --before-offset 1 --purge")
+    redrive(kafka, f"{dlq} {OWN}")
+    assert values(kafka, origin) == [b"tick", b"tock"]
+
+
+def test_letters_that_inherit_a_mark_from_their_record_do_not_replace_each_other(kafka, topic):
+    origin, replies, dlq = topic(), topic(), topic()
+    kafka.produce(origin, "old", headers=[("reply-to", replies)])
+    assert run(kafka, f"resend {origin} 0 0 --value new").exit_code == 0
+    inherited = kafka.records(origin)[-1].headers
+    write(kafka, dlq, [(None, part, [*inherited, ("source", origin.encode())]) for part in (b"a", b"b")])
+    assert redrive(kafka, f"{dlq} {OWN}")["sent"] == {origin: 2}
+
+
+@pytest.mark.parametrize("keeps_name", [True, False])
+def test_a_correction_replaces_its_letter_in_a_copy_with_other_offsets(kafka, topic, keeps_name):
+    origin, dlq = topic(3), topic()
+    write(kafka, dlq, [own_letter(origin, value) for value in (b"gone", b"bad", b"ok")])
+    assert run(kafka, f"resend {dlq} 0 1 --value good").exit_code == 0
+    lines = run(kafka, f"consume {dlq} --offset 1 --exit-at-end -o json").stdout
+    assert run(kafka, f"topics delete {dlq}").exit_code == 0
+    kafka.create_topic(copy := dlq if keeps_name else f"{dlq}-copy")
+    assert run(kafka, f"produce {copy} --input json", text=lines).exit_code == 0
+    redrive(kafka, f"{copy} {OWN}")
+    assert values(kafka, origin) == [b"ok", b"good"]
+
+
+@pytest.mark.parametrize("name", ["{}-failed", "{}.DLQ"])
+def test_a_correction_replaces_a_letter_without_headers(kafka, topic, name):
+    kafka.create_topic(dlq := name.format(origin := topic()))
+    kafka.produce(dlq, "bad")
+    assert run(kafka, f"resend {dlq} 0 0 --value good").exit_code == 0
+    redrive(kafka, f"{dlq} --to {origin}")
+    assert contents(kafka.records(origin)) == [(0, None, b"good", [])]
+
+
+def test_a_long_search_for_corrections_can_be_stopped(kafka, topic, monkeypatch):
+    origin, dlq = topic(), topic()
+    write(kafka, dlq, [(None, b"v", text_headers(origin, offset=99))] * 3)
+    monkeypatch.setattr(corrections, "_PAUSE_OFFSETS", 2)
+    with client(kafka) as cluster:
+        assert next(Redrive(cluster, dlq, {0: range(1)}).run(is_preview=True)) == []
+
+
+def test_the_console_does_not_call_a_replaced_letter_sent(kafka, topic):
+    origin, dlq, get = topic(), topic(), Visitor(kafka.console_url)
+    write(kafka, dlq, [(None, b"bad", text_headers(origin, offset=99))])
+    assert run(kafka, f"resend {dlq} 0 0 --value good").exit_code == 0
+    redrive(kafka, dlq)
+    letter, correction = (get(f"/record?topic={dlq}&partition=0&offset={at}")[1] for at in (0, 1))
+    assert ("Replaced by a correction" in letter, f"Sent to {origin}" in letter) == (True, False)
+    assert f"Sent to {origin}" in correction
 
 
 def test_an_edited_record_that_is_no_dead_letter_gets_no_header(kafka, topic):
@@ -279,6 +370,15 @@ def test_an_own_letter_is_corrected_in_place_or_sent_to_its_origin(kafka, topic)
     ]
 
 
+def test_a_corrected_key_goes_to_its_own_partition_when_the_correction_is_resent(kafka, topic):
+    origin, dlq = topic(3), topic()
+    key = next(key for key in KEYS if partition_of(key, 3) != 2)
+    write(kafka, dlq, [own_letter(origin, b"v")])
+    assert run(kafka, f"resend {dlq} 0 0 --key {key.decode()}").exit_code == 0
+    assert run(kafka, f"resend {dlq} 0 1 --to-origin {OWN}").exit_code == 0
+    assert places(kafka, origin) == {(key, partition_of(key, 3))}
+
+
 @pytest.mark.parametrize(
     "chosen",
     [Filter(), Filter("E"), Filter("", "a#>\n"), Filter("E", "", (("h", None), ("", b""), ("i", b"\xff")))],
@@ -309,6 +409,13 @@ def test_a_file_with_a_record_that_is_too_large_is_not_sent_unless_it_is_compres
     assert (done.exit_code, "max.message.bytes" in done.stderr, values(kafka, name)) == (1, True, [])
     assert run(kafka, f"produce {name} {file} --codec gzip").exit_code == 0
     assert len(values(kafka, name)) == 2
+
+
+def test_a_file_is_not_sent_to_a_compacted_topic_if_a_record_lacks_its_key(kafka, topic, tmp_path):
+    (file := tmp_path / "in.jsonl").write_text('{"key": "k", "partition": 0, "value": 1}\n' + json_lines(1))
+    done = run(kafka, f"produce {(name := topic(2, cleanup_policy='compact'))} {file} --input json")
+    assert (done.exit_code, "line 2: the record has no key" in done.stderr) == (1, True)
+    assert values(kafka, name) == []
 
 
 def test_the_error_for_a_pipe_says_which_lines_were_sent(kafka, topic):

@@ -1,5 +1,6 @@
 """`barnabas schemas`, BARNABAS_SCHEMA_REGISTRY, and the records and keys that need a format to be read."""
 
+import html
 import itertools
 import json
 import uuid
@@ -12,6 +13,8 @@ from barnabas.cli.root import root
 from barnabas.registry.client import RegistryClient
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.testing import KafkaBroker
+from harness.console import Visitor
+from harness.waiting import wait_until
 from tests.redrive.letters import write
 
 _NUMBERS = itertools.count()
@@ -19,7 +22,7 @@ _NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def kafka():
-    with KafkaBroker(schema_registry=True) as broker:
+    with KafkaBroker(schema_registry=True, console=True) as broker:
         yield broker
 
 
@@ -140,6 +143,20 @@ def test_the_variable_encodes_only_topics_that_have_a_schema(kafka, run, name):
     assert kafka.records(name)[-1].value == b"raw"
 
 
+@pytest.mark.parametrize("has_subject", [False, True])
+def test_a_copy_under_the_variable_keeps_the_bytes_of_keys_and_values(kafka, run, name, has_subject):
+    line = '{"key": {"id": 1}, "value": {"id": 2}}'
+    run(f"produce {name} --input json --key-schema v1.avsc --value-schema v2.avsc", text=line)
+    if has_subject:
+        run(f"schemas register {name}-copy-value v2.avsc")
+    lines = run(f"consume {name} --from-beginning --exit-at-end -o json").stdout
+    assert "warning" not in run(f"produce {name}-copy --input json", text=lines).stderr
+    unknown = '{"value": {"id": 2}, "key": 1, "key_schema_id": 99999}'
+    assert "line 1: cannot encode" in run(f"produce {name}-copy --input json", text=unknown, code=1).stderr
+    [original], [copy] = kafka.records(name), kafka.records(f"{name}-copy")
+    assert (copy.key, copy.value) == (original.key, original.value)
+
+
 def test_explain_group_decodes_a_long_record_or_names_the_option(kafka, run, name):
     run(f"produce {name} --value-schema bad.avsc", text=json.dumps({"id": "x" * 400}))
     with Consumer(kafka.confluent_config | {"group.id": name}) as consumer:
@@ -147,6 +164,18 @@ def test_explain_group_decodes_a_long_record_or_names_the_option(kafka, run, nam
     line = f"explain group {name} --min-duration 0"
     assert """value '{"id":"xxx""" in run(line).stdout
     assert "add --schema-registry URL" in run(f"{line} --schema-registry=").stderr
+
+
+@pytest.mark.slow  # a finding takes 40 seconds
+def test_the_page_of_a_stuck_group_decodes_its_record(kafka, run, name):
+    run(f"produce {name} --value-schema bad.avsc", text=json.dumps({"id": "x" * 400}))
+    get, path = Visitor(kafka.console_url), f"/group?group={name}"
+    config = {"group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
+    with Consumer(kafka.confluent_config | config) as consumer:
+        consumer.subscribe([name])
+        assert consumer.poll(30) is not None
+        wait_until(lambda: "Record 0: " in get(path)[1], "a finding")
+        assert """value '{"id":"xxx""" in html.unescape(get(path)[1])
 
 
 @pytest.mark.parametrize(
