@@ -61,6 +61,7 @@ class Client(SocketlessConnection):
         self._end("no response")
 
     def close(self, reason):
+        self.pipeline = None  # the client goes on as with a new connection
         self._end(f"closed: {reason}")
 
     def _end(self, response):

@@ -74,8 +74,9 @@ def random_search(rng, written):
     """Return the options of a search, and the records that a plain scan reads and finds for them."""
     options, read = ["--from-beginning", "--exit-at-end"], written
     if rng.random() < 0.5:
-        options += ["--isolation", "read_committed"]
         read = [record for record in read if not record[4]]
+    else:
+        options += ["--isolation", "read_uncommitted"]
     found = read
     if rng.random() < 0.3:
         # The markers of the transactions are years later than their records, and must not end the search.
@@ -108,7 +109,8 @@ def check_searches(broker, codec):
         options, read, found = random_search(rng, written)
         done = consume(broker.bootstrap, topic, "-f", "{timestamp_ms}\\n", *options)
         assert sorted(map(int, done.stdout.split())) == [record[0] for record in found], options
-        assert re.match(rf"read {len(read)} records? and matched {len(found)}, in", done.stderr), options
+        summary = "\n".join(line for line in done.stderr.splitlines() if " transaction" not in line)
+        assert re.match(rf"read {len(read)} records? and matched {len(found)}, in", summary), options
         matches += len(found)
     assert matches > 100
 

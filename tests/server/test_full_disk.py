@@ -103,7 +103,7 @@ def test_startup_on_a_full_disk_fails_instead_of_expiring_a_tiered_log(disk, tmp
     """Its local segments may have no remote copy yet, and the manifest must learn of its log start."""
     store = f"remote.log.storage.url=file://{tmp_path_factory.mktemp('store')}"
     tiering = "remote.log.storage.system.enable=true", store, "log.initial.task.delay.ms=600000"
-    with ThreadedBroker(disk / "data", FOR_EVER, NO_RESERVE, *tiering) as broker, Wire(broker.port) as wire:
+    with ThreadedBroker(disk / "data", NO_RESERVE, *tiering) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", remote_storage_enable="true")
         wire.produce_values("t", [bytes(500_000)])
     take_the_rest(disk)
@@ -131,7 +131,8 @@ def test_retention_on_a_full_disk_deletes_no_records_that_follow_a_torn_batch(di
 
 @pytest.mark.parametrize("lost", [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"])
 def test_retention_on_a_full_disk_leaves_a_damaged_log_alone(disk, lost):
-    with ThreadedBroker(disk / "data", FOR_EVER, NO_RESERVE) as broker, Wire(broker.port) as wire:
+    # Without FOR_EVER, whose entry in barnabas-protections would free a block at the next startup.
+    with ThreadedBroker(disk / "data", NO_RESERVE) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", segment_bytes=str(1 << 20))
         for sequence in range(50):
             assert not wire.produce("t", batch(sequence)).error_code

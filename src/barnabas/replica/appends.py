@@ -101,7 +101,7 @@ class Appends:
             acks: 0, 1 or -1. Any other value appends nothing and returns INVALID_REQUIRED_ACKS.
             respond: called exactly once, possibly before this returns, unless the owner disconnects first.
                 It is called for acks=0 too, because an error then closes the connection.
-            owner: the connection.
+            owner: the connection. Without one, an append with acks=0 responds before this returns.
             request_version: of Produce; versions before 7 may not use zstd.
         """
         if acks not in (-1, 0, 1):
@@ -218,7 +218,7 @@ class Appends:
         Only this and `is_committed` decide whether an append waits.
         """
         waiting, is_held = [], False
-        for entry in appended:
+        for entry in appended if acks or owner is not None else ():
             result, partition, required_offset = entry
             held = partition.log.durability.held
             if held is not None and held.message_offset < required_offset:
@@ -230,7 +230,7 @@ class Appends:
                     waiting.append(entry)
                 else:
                     result.error_code = decided
-        if is_held and not acks and owner is not None:
+        if is_held and not acks:
             self.unanswered.add(owner, waiting, partial(self._complete, waiting[0][0], results, respond))
         elif is_held:
             self.respond_when_synced(acks, timeout_ms, waiting, results, respond, owner)

@@ -85,6 +85,8 @@ class StartDirectories:
         Raises:
             MetadataError, LogManagerError, UnsupportedLogError: this broker cannot serve them.
         """
+        if not self._settings.boolean("remote.log.storage.system.enable"):
+            check_not_tiered(image)
         if self._protections is not None:
             used = [root for root in self._online(plan) if root not in plan.log_dirs.formatted]
             self._protections.check(used, image)
@@ -93,8 +95,6 @@ class StartDirectories:
                 "the stored ACLs are not enforced, because authorizer.class.name is not set; "
                 "set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce them"
             )
-        if not self._settings.boolean("remote.log.storage.system.enable"):
-            check_not_tiered(image)
         roots = [directory.path for directory in self._logs.directories if directory.online]
         paths_by_id = {directory_id: path for path, directory_id in plan.log_dirs.directory_ids.items()}
 

@@ -86,11 +86,13 @@ def test_p1_only_a_connections_newest_request_with_acks_0_waits_for_all_its_sync
 
 def test_p1_acks_0_completes_when_its_records_are_visible() -> None:
     broker = FlushedBroker()
-    outcomes = broker.append(acks=0)
+    assert code(broker.append(acks=0, settle=False)) is ErrorCode.NONE  # the broker's own, as for a seed
+    assert broker.end_syncs() == 1
+    outcomes = broker.append(acks=0, owner="connection")
     assert outcomes == []
     assert broker.end_syncs() == 1
     assert code(outcomes) is ErrorCode.NONE
-    assert shown(broker) == BATCH_BYTES
+    assert shown(broker) == 2 * BATCH_BYTES
 
 
 def test_without_flush_messages_nothing_is_synced_or_waited_for() -> None:
