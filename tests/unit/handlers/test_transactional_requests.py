@@ -339,7 +339,7 @@ def test_f5_explain_reports_the_open_transaction_that_blocks_readers_and_its_age
     told = look()
     assert told["text"] == (
         f"producer {producer.id} has an open transaction since offset 0: 't', Ongoing for 2500 ms; "
-        "it is aborted after 60000 ms"
+        "it is aborted after 60000 ms, or by `barnabas transactions abort --transactional-id t`"
     )
     assert told["facts"]["transactional_id"] == ID
     assert explained(services)["text"] == f"producer {producer.id} has an open transaction since offset 0"
