@@ -278,7 +278,9 @@ def test_a_reference_to_version_1_of_a_new_subject_resolves(backup, data, tmp_pa
     put(backup, data)
     with (
         reserved_port() as port,
-        BarnabasBroker(tmp_path, overrides={"schema.registry.listener": f"127.0.0.1:{port}"}),
+        BarnabasBroker(
+            tmp_path, overrides={"schema.registry.listener": f"127.0.0.1:{port}", "log.retention.ms": "-1"}
+        ),
     ):
         registry = RegistryClient(f"http://127.0.0.1:{port}")
         first = register("Address", [])
