@@ -110,6 +110,22 @@ def test_offsets_expire_as_in_kafka_with_a_set_retention_or_on_a_temporary_broke
         assert leave_for_eight_days(broker) == []
 
 
+def test_an_offset_that_retention_has_passed_expires_although_the_topic_is_in_use(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        broker.create("busy", segment_ms=str(DAY_MS))
+        broker.produce("busy", b"read", b"unread")
+        broker.commit("passed", "busy", 1)
+        broker.commit("at the start", "busy", 2)
+        broker.advance(DAY_MS, 4)
+        broker.produce("busy", b"new")
+        broker.advance(DAY_MS, 4)
+        broker.check_everything()
+        assert broker.start_offset("busy") == 2
+        broker.advance(11 * MINUTE_MS, 2)
+        wait_until(lambda: not broker.committed("passed"), "expiry")
+        assert broker.committed("at the start") == {"busy": 2}
+
+
 def test_abandoned_offsets_expire_before_they_fill_the_coordinator(tmp_path):
     with AgingBroker(tmp_path) as broker:
         assert leave_for_eight_days(broker) == ["behind"]

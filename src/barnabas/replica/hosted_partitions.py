@@ -252,11 +252,14 @@ class HostedPartitions:
         return name in self._unopened or (partition is not None and partition.state is PartitionState.OFFLINE)
 
     def may_have_records_from(self, topic: str, partition: int, offset: int) -> bool:
-        """Return whether this broker's replica has records at or after an offset, or cannot be read now."""
+        """Return whether a fetch from an offset finds records in this broker's replica, or nobody can tell.
+
+        A fetch from below the log start offset finds none, because it is out of range.
+        """
         hosted = self.by_name.get((topic, partition))
         if hosted is None:
             return self._is_assigned(TopicPartition(topic, partition))
-        return max(offset, hosted.log.log_start_offset) < hosted.log.log_end_offset
+        return hosted.log.log_start_offset <= offset < hosted.log.log_end_offset
 
     def missing_error(self, topic: str, partition: int) -> ErrorCode:
         """Return the error for a partition that is not in `by_name` (F10)."""
