@@ -47,12 +47,7 @@ def test_a_poison_record_a_hot_partition_and_a_short_commit_are_named(tmp_path):
         (finding,) = poll(lambda: explain(broker.bootstrap, "six"), is_stuck, "six", 60, pause_s=1)[
             "findings"
         ]
-        # The other partitions get records in the same moment, so only a commit just before it singles it out.
-        if finding["record"]:
-            assert (finding["partition"], finding["record"]["value"]) == (4, "poison")
-        else:
-            listed = [(one["partition"], one["value"] == "poison") for one in finding["next_records"]]
-            assert listed == [(number, number == 4) for number in range(6)]
+        assert (finding["partition"], finding["record"]["value"]) == (4, "poison")
         hot, short = (explain(broker.bootstrap, name) for name in ("hot", "short"))
         assert (hot["status"], causes(hot)) == ("behind", {"falling_behind", "hot_partition"})
         assert (short["status"], causes(short)) == ("healthy", {"commit_one_short"})
