@@ -75,6 +75,7 @@ class Loop:
         self.world, self.node_id, self.timers = world, node_id, timers
         self.calls = deque()
         self.call_soon = self.call_at_turn_end = self.call_soon_threadsafe = self.calls.append
+        self.call_promptly = self.calls.append
         self.hooks, self.links = [], {}
         self.add_stopping_hook = self.hooks.append
         self.run_turn = world.step
@@ -114,7 +115,7 @@ class Loop:
     def _ignore(self, *_):
         """Do nothing: connection limits and fairness are not simulated."""
 
-    limit_connections = limit_listener = _ignore
+    limit_connections = limit_listener = watch_socket = _ignore
 
     def due_ms(self):
         due_ms = 0 if self.calls else self.timers.next_deadline_ms()

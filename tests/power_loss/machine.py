@@ -83,6 +83,11 @@ class SimulatedLoop:
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
         self._at_turn_end.append(callback)
 
+    call_promptly = call_at_turn_end
+
+    def watch_socket(self, *_: object) -> None:
+        raise AssertionError("simulated files have no descriptors for the extension's threads to sync")
+
     def defer(self, callback: Callable[[], object]) -> bool:
         """Treat all requests before the next iteration as having arrived together."""
         self._calls.append(callback)

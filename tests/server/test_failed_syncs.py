@@ -18,6 +18,7 @@ from harness.cluster import eventually
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 from tests.support.mounts import small_file_system, thin_ext4, volume_that_ignores_case
+from tests.support.native_syncs import send_native_syncs_through_os
 
 SYNCS = "log.flush.interval.messages=1"
 NO_SYNCS = f"log.flush.interval.messages={2**63 - 1}"
@@ -37,6 +38,7 @@ def before_sync(monkeypatch):
             real(fd)
 
         monkeypatch.setattr(os, name, sync)
+    send_native_syncs_through_os(monkeypatch)
     return hooks
 
 

@@ -147,6 +147,7 @@ class Broker:
             clock=self.timeline,
             wheel=self.wheel,
             call_soon=self.soon.append,
+            call_promptly=self.soon.append,
             log_manager=self.logs,
             image=self.image,
             log_config_for=lambda topic: self.configs.get(topic, LogConfig()),

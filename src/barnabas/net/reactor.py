@@ -132,12 +132,13 @@ class Reactor:
         self._backlog: Backlog[Connection] = Backlog()
         # The last request that was served without queueing, and its start time.
         self._latest: tuple[Connection, memoryview, int] | None = None
-        # Whether the last iteration exceeded its time, and whether the backlog was skipped when last due.
-        self._was_long = self._was_skipped = False
-        self._is_overdue = False  # whether the last iteration postponed its calls and timers
+        # Whether the last iteration exceeded its time, whether the backlog was skipped when last due, and
+        # whether the last iteration postponed its calls and timers.
+        self._was_long = self._was_skipped = self._is_overdue = False
         self._calls: deque[Callable[[], object]] = deque()
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
+        self._prompt_calls: list[Callable[[], object]] = []
         self._stopping_hooks: list[Callable[[], object]] = []
         self._next_number = self._iterations = self._events = self._closed_idle = 0
 
@@ -214,6 +215,13 @@ class Reactor:
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
         """Call after this iteration's requests, so that many appends share one flush or wakeup."""
         self._turn_end_calls.append(callback)
+
+    def call_promptly(self, callback: Callable[[], object]) -> None:
+        """As `call_at_turn_end`, but neither the backlog nor a long iteration postpones it. It must be short.
+
+        A request that waits for a sync has several steps, and would otherwise queue again for each.
+        """
+        self._prompt_calls.append(callback)
 
     def defer(self, callback: Callable[[], None]) -> bool:
         """If several requests arrived together, call once after the last of them and return True.
@@ -294,10 +302,12 @@ class Reactor:
         if others is not None:
             self._handle_others(others)
         if self._backlog.waiting:
+            self._run_prompt_calls()
             self._offer_turns()
         self._is_overdue = not self._is_overdue and self._is_long()
         if self._is_overdue:
             self._note_latest_cost()
+            self._run_prompt_calls()
         else:
             self._run_due()
         self._was_long, self._latest = self._is_long(), None
@@ -387,7 +397,7 @@ class Reactor:
         """Return the poll timeout; -1 for none."""
         if self._calls or self._advancing or self._turn_end_calls or self._calls_from_threads:
             return 0
-        if self._backlog.waiting or self._is_overdue:
+        if self._backlog.waiting or self._is_overdue or self._prompt_calls:
             return 0
         deadline_ms = self._timers.next_deadline_ms()
         if deadline_ms is None:
@@ -434,7 +444,7 @@ class Reactor:
     def _serve_backlog(self, cost_us_max: float) -> None:
         now_us = self._clock.monotonic_us
         began_us = now_us()
-        until_us = began_us + 1000 * TURN_MS
+        until_us, step_end_us = began_us + 1000 * TURN_MS, began_us + STEP_US
         while began_us < until_us and (taken := self._backlog.take(cost_us_max)):
             connection, lane = taken
             try:
@@ -444,6 +454,8 @@ class Reactor:
             ended_us = now_us()
             self._backlog.served(lane, ended_us - began_us)
             began_us = ended_us
+            if (self._calls_from_threads or self._prompt_calls) and ended_us >= step_end_us:
+                return  # an append can need several syncs, one after the other
 
     def _run_calls(self) -> None:
         until_ms = self.monotonic_ms() + TURN_MS
@@ -479,13 +491,19 @@ class Reactor:
                     self._connection_failed(connection)
             if self.received:
                 self.handle_received()
+        if self._prompt_calls:
+            self._run_prompt_calls()
         if self._turn_end_calls:
-            self._run_turn_end_calls()
+            calls, self._turn_end_calls = self._turn_end_calls, []
+            self._run_together(calls)
         if self._state is ReactorState.STOPPING and not self._connections:
             self._become(ReactorState.STOPPED)
 
-    def _run_turn_end_calls(self) -> None:
-        calls, self._turn_end_calls = self._turn_end_calls, []
+    def _run_prompt_calls(self) -> None:
+        calls, self._prompt_calls = self._prompt_calls, []
+        self._run_together(calls)
+
+    def _run_together(self, calls: list[Callable[[], object]]) -> None:
         self.is_gathering = True
         for call in calls:
             self._run_call(call)

@@ -62,6 +62,7 @@ class ReplicaManager:
         cold_reads: loads pages for lookups (F44); None makes lookups block on the disk.
         steps: spreads long work over loop iterations.
         defer: see `Reactor.defer`. Coordinators use it to share writes.
+        call_promptly: see `Reactor.call_promptly`. It takes the place of `call_soon` for waiting appends.
 
     Attributes:
         fetch_purgatory: parked fetches, keyed by partition.
@@ -83,6 +84,7 @@ class ReplicaManager:
         cold_reads: ColdReads | None = None,
         steps: StepRunner,
         defer: Callable[[Callable[[], None]], bool] = lambda _: False,
+        call_promptly: Callable[[Callable[[], None]], None],
     ) -> None:
         self.defer = defer
         self.steps = steps
@@ -100,7 +102,7 @@ class ReplicaManager:
             call_soon=call_soon,
         )
         self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn)
-        self._produces = Purgatory("Produce", wheel, call_soon, tries_max=tries_max_per_turn)
+        self._produces = Purgatory("Produce", wheel, call_promptly, tries_max=tries_max_per_turn)
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
         purgatories = (self.fetch_purgatory, self._produces, self._deletions)
         self.grants = Grants(

@@ -79,6 +79,7 @@ from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.features import PLATFORM_WARNING
 from barnabas.system.imports import retry_lazy_imports
+from barnabas.system.sync_threads import SyncThreads
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 
@@ -280,7 +281,7 @@ class Broker:
             run_blocking=self._threads.run,
             run_syncs=self._threads.run_syncs,
             run_housekeeping=self._threads.run_housekeeping,
-            call_at_turn_end=self._reactor.call_at_turn_end,
+            call_at_turn_end=self._reactor.call_promptly,
         )
         self._failures = DirectoryFailures(
             metadata_dir=metadata_dir,
@@ -308,6 +309,7 @@ class Broker:
             if self._cluster is not None:
                 self._cluster.close()
                 self._threads.close()
+                self._logs.registry.group_commit.close_threads()
             self._security.close()
             self._logs.release()
             raise
@@ -445,6 +447,7 @@ class Broker:
             cold_reads=self._cold_reads,
             steps=self._steps,
             defer=self._reactor.defer,
+            call_promptly=self._reactor.call_promptly,
         )
         if self._cluster is None:
             assert isinstance(self._controller, Controller)
@@ -456,9 +459,11 @@ class Broker:
         self._replicas.partitions.deleted_topic_ids = deleted_topic_ids
         self._is_hosting = True
         self._replicas.start()
-        self._logs.registry.group_commit.on_released = self._replicas.log_released
-        self._replicas.appends.note_writer = self._logs.registry.group_commit.note_writer
-        self._logs.registry.group_commit.timing = self._clock, self._wheel
+        commits = self._logs.registry.group_commit
+        commits.on_released = self._replicas.log_released
+        commits.timing = self._clock, self._wheel
+        commits.sync_threads = SyncThreads(self._reactor.watch_socket, settings.integer("log.flush.threads"))
+        self._replicas.appends.note_writer = commits.note_writer
         self._logs.registry.retention_high_watermark = self._replicas.partitions.high_watermark
         self._replicas.partitions.on_opened = self._moves.report_directories
         self._dynamic.start()
@@ -811,6 +816,7 @@ class Broker:
         if self._tiering is not None:
             self._tiering.close()
         self._threads.close()
+        self._logs.registry.group_commit.close_threads()
         self._cleaning.close()
         if self._cold_reads is not None:
             self._cold_reads.close()

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from functools import partial
 
 from barnabas.system.worker import Done, Work, WorkerPool
 
 _SWITCH_INTERVAL_S = 0.0001
-"""While a thread computes, the loop waits this long for the GIL after each system call (by default 5 ms)."""
+"""How long a thread waits for the GIL after each system call while another computes (by default 5 ms).
+
+It applies while the loop shares the GIL with a computation, and while a request waits for a worker's syncs.
+"""
 
 
 class WorkerThreads:
@@ -20,8 +24,8 @@ class WorkerThreads:
     """
 
     __slots__ = (
-        "_computing",
         "_pools",
+        "_quick_jobs",
         "_switch_interval_s",
         "run",
         "run_decompression",
@@ -40,28 +44,30 @@ class WorkerThreads:
         }
         self.run = self._pools["worker"].run
         self.run_reads = self._pools["reader"].run if read_threads else self.run
-        self.run_syncs = self._pools["flusher"].run
+        self.run_syncs = partial(self._run_with_quick_switches, self._pools["flusher"])
         self.run_decompression = self._pools["decompressor"].run
         self.run_housekeeping = self._pools["housekeeper"].run
-        self._computing = 0
+        self._quick_jobs = 0
         self._switch_interval_s = sys.getswitchinterval()
 
     def run_computation(self, work: Work, done: Done) -> None:
         """Run CPU-heavy work, such as decoding a large request, on a thread; then `done` on the loop."""
+        self._run_with_quick_switches(self._pools["request"], work, done)
 
+    def _run_with_quick_switches(self, pool: WorkerPool, work: Work, done: Done) -> None:
         def finished(error: OSError | None) -> None:
-            self._computing -= 1
-            if not self._computing:
+            self._quick_jobs -= 1
+            if not self._quick_jobs:
                 sys.setswitchinterval(self._switch_interval_s)
             done(error)
 
-        self._computing += 1
+        self._quick_jobs += 1
         sys.setswitchinterval(_SWITCH_INTERVAL_S)
-        self._pools["request"].run(work, finished)
+        pool.run(work, finished)
 
     def close(self) -> None:
         """Stop all threads. Only the general worker finishes its queue, and no more callbacks run."""
-        if self._computing:
+        if self._quick_jobs:
             sys.setswitchinterval(self._switch_interval_s)
         for pool in self._pools.values():
             pool.close()

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.system.running_syncs import RUNNING_SYNCS, RunningSync
+from barnabas.system.running_syncs import Sync, running_syncs
 
 _log = logging.getLogger(__name__)
 
@@ -29,12 +29,12 @@ class HungSyncs:
 
     def __init__(self, directories: Sequence[LogDirectory]) -> None:
         self._directories = directories
-        self._ages_ms: dict[RunningSync, int] = {}
+        self._ages_ms: dict[Sync, int] = {}
 
     def check(self) -> None:
         before = self._ages_ms
         self._ages_ms = {
-            sync: before[sync] + SYNC_CHECK_MS if sync in before else 0 for sync in RUNNING_SYNCS.copy()
+            sync: before[sync] + SYNC_CHECK_MS if sync in before else 0 for sync in running_syncs()
         }
         for directory in self._directories:
             was_hung = directory.hung_sync is not None
@@ -44,7 +44,7 @@ class HungSyncs:
             elif was_hung and directory.hung_sync is None:
                 _log.info("the sync that hung in log directory %s has ended", directory.path)
 
-    def _oldest_hung(self, directory: LogDirectory) -> tuple[RunningSync, int] | None:
+    def _oldest_hung(self, directory: LogDirectory) -> tuple[Sync, int] | None:
         hung = [
             (sync, age_ms)
             for sync, age_ms in self._ages_ms.items()
@@ -58,7 +58,7 @@ def hang_notice(directory: LogDirectory) -> str | None:
     if directory.hung_sync is None:
         return None
     sync, age_ms = directory.hung_sync
-    if sync not in RUNNING_SYNCS:
+    if sync not in running_syncs():
         return None
     return f"a sync in log directory {directory.path} has not returned for at least {age_ms // 1000} seconds"
 

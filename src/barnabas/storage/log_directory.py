@@ -11,7 +11,7 @@ from collections.abc import Callable
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.disk import Disk
-from barnabas.system.running_syncs import RunningSync
+from barnabas.system.running_syncs import Sync
 
 FailureListener = Callable[["LogDirectory", OSError], None]
 
@@ -33,6 +33,7 @@ class LogDirectory:
         failed_while: the operation that failed, such as "appending to t-0".
         sync_failure: the error of a failed sync. Its thread sets this at once, before the event loop learns
             of it, so that no other sync of the directory counts as a success meanwhile.
+        identity: its device and inode at startup, once it is locked.
         cordoned: it gets no new logs (KIP-1066).
         ignores_case: its volume does not tell names apart by case; known once it is locked.
         log_count: its open logs, maintained by the registry.
@@ -44,7 +45,7 @@ class LogDirectory:
     """
 
     __slots__ = (
-        "_identity", "_on_failure", "cordoned", "disk", "failed_while", "failure", "hung_sync",
+        "_on_failure", "cordoned", "disk", "failed_while", "failure", "hung_sync", "identity",
         "ignores_case", "is_exhausted", "is_full", "log_count", "on_missing_file", "path", "sync_failure",
     )  # fmt: skip
 
@@ -58,10 +59,10 @@ class LogDirectory:
         self.ignores_case = False
         self.is_full = self.is_exhausted = False
         self.log_count = 0
-        self.hung_sync: tuple[RunningSync, int] | None = None
+        self.hung_sync: tuple[Sync, int] | None = None
         self.on_missing_file: Callable[[str], ApiError | None] = lambda _: None
         self._on_failure = on_failure
-        self._identity: tuple[int, int] | None = None
+        self.identity: tuple[int, int] | None = None
 
     @property
     def online(self) -> bool:
@@ -70,7 +71,7 @@ class LogDirectory:
 
     def remember_place(self) -> None:
         """Record the directory's device and inode. Call once it is locked."""
-        self._identity = self.disk.identity(self.path)
+        self.identity = self.disk.identity(self.path)
 
     def require_in_place(self) -> None:
         """Raise OSError unless the path still names the same directory as at startup. Thread-safe.
@@ -78,7 +79,7 @@ class LogDirectory:
         After a removal or unmount, open files keep working and new ones land in the empty mount point.
         Neither would be found again.
         """
-        if self._identity is not None and self.disk.identity(self.path) != self._identity:
+        if self.identity is not None and self.disk.identity(self.path) != self.identity:
             raise OSError(errno.ESTALE, "it is not the directory that was there at startup", self.path)
 
     def absence(self) -> OSError | None:

@@ -1,6 +1,7 @@
 """The syncs that this process's threads are in, so that the event loop can notice one that hangs."""
 
-from typing import Final
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
 
 class RunningSync:
@@ -12,11 +13,26 @@ class RunningSync:
         self.path = path
 
     def __enter__(self) -> None:
-        RUNNING_SYNCS.add(self)
+        _ON_PYTHON_THREADS.add(self)
 
     def __exit__(self, *_: object) -> None:
-        RUNNING_SYNCS.remove(self)
+        _ON_PYTHON_THREADS.remove(self)
 
 
-RUNNING_SYNCS: Final[set[RunningSync]] = set()
-"""Other threads change it, so iterate over a copy."""
+class NumberedSync(NamedTuple):
+    """One sync on a thread of the C extension, of a file in the directory `path`."""
+
+    path: str
+    number: int
+
+
+Sync = RunningSync | NumberedSync
+
+_ON_PYTHON_THREADS: Final[set[RunningSync]] = set()
+OTHER_THREADS: Final[set[Callable[[], list[NumberedSync]]]] = set()
+"""For each `SyncThreads` with threads, a function that lists its syncs."""
+
+
+def running_syncs() -> list[Sync]:
+    # Other threads change both sets.
+    return [*_ON_PYTHON_THREADS.copy(), *(sync for syncs_of in OTHER_THREADS.copy() for sync in syncs_of())]

@@ -22,6 +22,9 @@ Wait = Callable[["StepRunner", Callable[[Any], None]], object]
 
 Steps = Generator[Wait | None, Any, T]
 
+_Queue = deque[tuple[Steps[object], object]]
+"""Generators, each with the value to resume it with."""
+
 
 def wait_for(start: Callable[[Callable[[Any], None]], object]) -> Steps[Any]:
     """Call `start` with a callback, suspend until that is called, and return its argument."""
@@ -91,11 +94,14 @@ def map_in_steps(function: Callable[[Item], T], items: Sequence[Item], run: int 
 class StepRunner:
     """Runs generators round robin, one time slice per loop iteration; without arguments, to the end at once.
 
+    Every other slice is shared by the generators whose wait has ended, so that a short request that waited
+    for a sync does not then queue behind every long one.
+
     Args:
         call_soon: runs a call at the end of this loop iteration, or of the next if called from there.
     """
 
-    __slots__ = ("_now_us", "_paused", "call_soon", "run_blocking")
+    __slots__ = ("_now_us", "_paused", "_was_woken", "_woken", "call_soon", "run_blocking")
 
     def __init__(
         self,
@@ -106,11 +112,15 @@ class StepRunner:
         self._now_us = now_us
         self.call_soon = call_soon
         self.run_blocking = run_blocking
-        self._paused: deque[Callable[[], None]] = deque()
+        self._paused: _Queue = deque()
+        self._woken: _Queue = deque()
+        self._was_woken = False
 
     def run(self, steps: Steps[object], value: object = None) -> None:
         """Advance `steps` until it ends, waits or has used its time slice. `steps` must catch its errors."""
-        until_us = self._now_us() + STEP_US
+        self._advance(steps, value, self._now_us() + STEP_US)
+
+    def _advance(self, steps: Steps[object], value: object, until_us: int) -> None:
         try:
             while True:
                 wait, value = steps.send(value), None
@@ -124,7 +134,7 @@ class StepRunner:
                         return
                     wait, value = None, ready[0]
                 if self._now_us() >= until_us:
-                    self._pause(steps, value)
+                    self._pause(self._paused, steps, value)
                     return
         except StopIteration:
             return
@@ -134,19 +144,27 @@ class StepRunner:
         ready: list[object] = []
         deliver: Callable[[object], None] = ready.append
         wait(self, lambda value: deliver(value))  # noqa: PLW0108 - rebound below
-        deliver = partial(self._pause, steps)
+        deliver = partial(self._pause, self._woken, steps)
         return ready
 
-    def _pause(self, steps: Steps[object], value: object) -> None:
-        self._paused.append(partial(self.run, steps, value))
-        if len(self._paused) == 1:
+    def _pause(self, queue: _Queue, steps: Steps[object], value: object) -> None:
+        queue.append((steps, value))
+        if len(self._paused) + len(self._woken) == 1:
             # Twice, so that the sockets are polled first.
             self.call_soon(partial(self.call_soon, self._resume))
 
     def _resume(self) -> None:
+        self._was_woken = bool(self._woken) and not (self._was_woken and self._paused)
+        queue = self._woken if self._was_woken else self._paused
+        until_us = self._now_us() + STEP_US
         try:
-            self._paused[0]()
+            for _ in range(len(queue) if self._was_woken else 1):
+                try:
+                    self._advance(*queue[0], until_us)
+                finally:
+                    queue.popleft()
+                if self._now_us() >= until_us:
+                    break
         finally:
-            self._paused.popleft()
-            if self._paused:
+            if self._paused or self._woken:
                 self.call_soon(self._resume)

@@ -34,7 +34,7 @@ COORDINATOR_SETTINGS = (
 
 def administered(**static_configs: str) -> Services:
     """Return the services of a started broker without topics; underscores in names stand for dots."""
-    node = Node()
+    node, settings = Node(), load_settings(overrides=COORDINATOR_SETTINGS)
     controller = node.start(log_dirs=",".join(DIRECTORIES), **static_configs)
     configs = LogConfigs(controller.broker_configs)
 
@@ -51,6 +51,7 @@ def administered(**static_configs: str) -> Services:
         clock=timeline,
         wheel=wheel,
         call_soon=lambda call: None,
+        call_promptly=lambda call: None,
         log_manager=logs.registry,
         steps=StepRunner(),
         image=controller.image,
@@ -58,7 +59,6 @@ def administered(**static_configs: str) -> Services:
     )
     replicas.start()
     controller.subscribe(replicas.apply_delta)
-    settings = load_settings(overrides=COORDINATOR_SETTINGS)
 
     def make_groups() -> GroupCoordinator:
         made = make_group_coordinator(

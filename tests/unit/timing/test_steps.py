@@ -40,6 +40,29 @@ def test_long_tasks_share_one_slice_per_loop_iteration():
     assert "".join(ran) == "aabbaabbab"
 
 
+def test_tasks_whose_wait_has_ended_get_every_other_slice_and_share_it():
+    ran, calls, resumes = [], [], []
+    runner = StepRunner(lambda: sum(map(str.isupper, ran)) * STEP_US, calls.append)
+
+    def long_task(name):
+        for _ in range(3):
+            ran.append(name)
+            yield
+
+    def short_task(name):
+        for _ in range(2):
+            yield from wait_for(resumes.append)
+            ran.append(name)
+
+    for task in (long_task("A"), long_task("B"), long_task("C"), short_task("x"), short_task("y")):
+        runner.run(task)
+    while calls:
+        while resumes:
+            resumes.pop(0)(None)
+        calls.pop()()
+    assert "".join(ran) == "ABCxyAxyBCABC"
+
+
 def test_results_and_exceptions_of_awaited_work_are_passed_into_the_task():
     results = []
 

@@ -10,7 +10,8 @@ briefly until each of its connections has appended again: otherwise the producer
 that take turns, and each would wait for the other's syncs. A lone producer is waited for only if it is at its
 limit of requests in flight, because the acknowledgement then releases a request that it has held back.
 
-A directory has its own share of the threads, so that a slow disk delays no other.
+A directory has its own share of the threads, so that a slow disk delays no other. The usual round syncs one
+open file of each log, and is a single job for the C extension's threads (`system/sync_threads.py`).
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from barnabas.storage.flush.work import FlushWork
     from barnabas.storage.log import Log
     from barnabas.storage.log_directory import LogDirectory
+    from barnabas.system.sync_threads import SyncJob, SyncThreads
     from barnabas.system.worker import RunBlocking
     from barnabas.timing.timer_wheel import Timer, TimerWheel
 
@@ -71,10 +73,11 @@ class _Round:
         left: the syncs that nobody has begun.
         writers: the connections that wait for it; once it has ended, those that its logs still wait for.
         jobs: those that have not ended.
+        job: its only job, if the C extension runs it.
         error: the first of any job, which counts for all the logs.
     """
 
-    __slots__ = ("began_us", "directory", "error", "jobs", "left", "timer", "works", "writers")
+    __slots__ = ("began_us", "directory", "error", "job", "jobs", "left", "timer", "works", "writers")
 
     def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], writers: Writers) -> None:
         self.directory = directory
@@ -83,8 +86,31 @@ class _Round:
         self.timer: Timer
         self.works = works
         self.jobs = 0
+        self.job: SyncJob | None = None
         self.error: OSError | None = None
         self.left = deque(works.values())
+
+    def try_start(self, threads: SyncThreads, report: Callable[[SyncJob], None]) -> bool:
+        """Hand all its syncs to the C extension, unless one is unusual or another flush has its turn."""
+        descriptors, turns, directory = [], [], self.directory
+        try:
+            for work in self.left:
+                descriptor = work.only_descriptor()
+                if descriptor is None or not work.turn.lock.acquire(False):
+                    return False
+                descriptors.append(descriptor)
+                turns.append(work.turn)
+            if directory.identity is not None:
+                self.job = threads.start(directory.path, directory.identity, descriptors, report)
+        finally:
+            for turn in turns:
+                turn.job = self.job or turn.job
+                turn.lock.release()
+        if self.job is None:
+            return False
+        self.left.clear()
+        self.jobs = 1
+        return True
 
     def run(self) -> None:
         """Run one job, on a worker thread."""
@@ -111,6 +137,7 @@ class GroupCommit:
     Attributes:
         on_released: called when more of a log may be read and acknowledged.
         timing: the event loop's clock and timers. Without them, no log waits for appends.
+        sync_threads: without them, `run_blocking` runs every round.
     """
 
     __slots__ = (
@@ -130,6 +157,7 @@ class GroupCommit:
         "_threads",
         "_times",
         "on_released",
+        "sync_threads",
         "timing",
     )
 
@@ -150,6 +178,7 @@ class GroupCommit:
         self._due: dict[Log, Writers] = {}
         self._gathering: dict[Log, _Round] = {}
         self.timing: tuple[Clock, TimerWheel] | None = None
+        self.sync_threads: SyncThreads | None = None
         self._syncing: dict[Log, FlushWork] = {}
         self._round_is_scheduled = False
         self._is_stopping = False
@@ -233,7 +262,21 @@ class GroupCommit:
         if self.timing is not None:
             begun.began_us = self.timing[0].monotonic_us()
         self._running[directory].append(begun)
-        self._add_jobs(begun)
+        threads = self.sync_threads
+        if threads is None or not begun.try_start(threads, partial(self._job_reported, begun)):
+            self._add_jobs(begun)
+
+    def _job_reported(self, running: _Round, job: SyncJob) -> None:
+        directory = running.directory
+        if job.error is not None:
+            directory.sync_failure = job.error
+        error = directory.sync_failure
+        if job.times_us is not None:
+            for work, took_us in zip(running.works.values(), job.times_us, strict=True):
+                work.took_us, work.turn.job = took_us, None
+            self._job_ended(running, error or (None if job.is_in_place else directory.absence()))
+        elif error is not None:  # the other syncs may hang
+            directory.failed(error, "flushing a log")
 
     def _add_jobs(self, running: _Round) -> None:
         jobs = max(0, min(len(running.left) - running.jobs, self._free_threads(running.directory)))
@@ -327,6 +370,15 @@ class GroupCommit:
                 except ApiError as error:
                     _log.debug("syncing %s: %s", held.name, error)
         self._due.clear()
+
+    def close_threads(self) -> None:
+        """After the event loop has ended, wait for `sync_threads`, and note the failures that it missed."""
+        if self.sync_threads is not None:
+            self.sync_threads.close()
+        for directory, rounds in self._running.items():
+            for running in rounds:
+                if running.job is not None and running.job.error is not None:
+                    directory.sync_failure = running.job.error
 
     def abandon(self) -> None:
         """Release the files of unfinished syncs, after the worker threads have exited."""
