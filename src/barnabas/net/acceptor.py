@@ -18,6 +18,7 @@ from barnabas.net.log_throttle import LogThrottle
 from barnabas.net.transport import PlaintextTransport
 from barnabas.system import descriptors
 from barnabas.system.poller import EPOLLIN, Poller
+from barnabas.system.sockets import stop_pacing_over_loopback
 from barnabas.timing.token_bucket import Bucket
 
 if TYPE_CHECKING:
@@ -182,6 +183,7 @@ class Acceptor:
                 continue
             try:
                 local = plain_address(accepted.getsockname())
+                stop_pacing_over_loopback(accepted, local[0], peer[0])
                 if listener.traffic.tls is None:
                     self._open(listener, PlaintextTransport(accepted), local, peer)
                 else:

@@ -23,6 +23,7 @@ HAS_SENDMSG: Final = hasattr(socket.socket, "sendmsg")
 NO_SIGPIPE: Final[int] = getattr(socket, "MSG_NOSIGNAL", 0)
 """For a send in a process that may have restored the default action of SIGPIPE, which would kill it."""
 _DARWIN_SO_NOSIGPIPE: Final = 0x1022
+_LINUX_TCP_CONGESTION: Final = 13
 _LINUX_TCP_NOTSENT_LOWAT: Final = 25
 """conda-forge's Python, which bundles use, lacks the name."""
 
@@ -85,6 +86,17 @@ def limit_unsent_bytes(tcp: socket.socket, size_bytes: int) -> None:
     if features.IS_LINUX:
         with suppress(OSError):  # a sandbox lacks the option
             tcp.setsockopt(socket.IPPROTO_TCP, _LINUX_TCP_NOTSENT_LOWAT, size_bytes)
+
+
+def stop_pacing_over_loopback(tcp: socket.socket, own_host: str, peer_host: str) -> None:
+    """On Linux, give a connection over loopback reno in place of BBR. Any user may choose reno.
+
+    BBR paces its sends with kernel timers. Over loopback they avoid no queue, and halve the rate.
+    """
+    if features.IS_LINUX and (peer_host == own_host or peer_host.startswith("127.")):
+        with suppress(OSError):  # a sandbox or a Unix socket lacks the option
+            if tcp.getsockopt(socket.IPPROTO_TCP, _LINUX_TCP_CONGESTION, 16).startswith(b"bbr"):
+                tcp.setsockopt(socket.IPPROTO_TCP, _LINUX_TCP_CONGESTION, b"reno")
 
 
 def host_name() -> str:
