@@ -13,6 +13,7 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from unittest import mock
@@ -41,6 +42,7 @@ from barnabas.storage.compaction import record_work
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState, pack_producers_in_python
 from barnabas.system.region import FileSlice, LeasedFile
+from tests.support.compaction_setup import key_batch
 from tests.support.message_values import random_message, random_scalar
 from tests.support.reference_encoders import encode_fetch_response, encode_produce_response
 
@@ -135,6 +137,27 @@ def compaction_cases(rng):
     )
     in_c = partial(run, native.extension.map_keys, native.extension.judge_records)
     yield in_c, partial(run, record_work.map_keys_in_python, record_work.judge_records_in_python), ()
+
+
+def plain_batch_cases(rng):
+    """Only the sanitizers judge the result here; test_plain_batches.py compares it with Python's."""
+    batches = [
+        key_batch(3 * index, *[(rng.choice(("a", "b", None)), rng.choice(("v", None)))] * rng.randrange(1, 4))
+        for index in range(rng.randrange(4))
+    ]
+    piece = corrupted(b"".join(batches), rng)
+    position = rng.choice((0, 0, 0, rng.randrange(len(piece) + 1)))
+
+    def stays_within_the_piece():
+        keyed = bytearray(9 * record_work.SLOT_BYTES), xxh3_128_digest, 1
+        ends = [native.extension.pass_sound_bytes(piece, 0, 99)[0]]
+        with suppress(DecodeError):
+            ends += native.extension.map_plain_batches(piece, position, *keyed, 8, bytearray(5), 0)[:1]
+        with suppress(DecodeError):
+            ends += native.extension.filter_plain_batches(piece, position, *keyed, 7, frozenset((2,)), [])[:1]
+        return all(0 <= end <= len(piece) for end in ends)
+
+    yield stays_within_the_piece, lambda: True, ()
 
 
 def request_cases(rng):
@@ -246,6 +269,7 @@ def compare(rounds, seed):
         kinds = (
             record_cases,
             compaction_cases,
+            plain_batch_cases,
             request_cases,
             response_cases,
             commit_cases,

@@ -172,6 +172,30 @@ class Extension(Protocol):
         tombstones_stay: bool,
         /,
     ) -> bytearray: ...
+    def map_plain_batches(
+        self,
+        piece: Buffer,
+        position: int,
+        table: bytearray,
+        key_hash: Callable[[bytes, int], bytes],
+        seed: int,
+        room: int,
+        verdicts: bytearray,
+        first_offset: int,
+        /,
+    ) -> tuple[int, int, int, int]: ...
+    def filter_plain_batches(
+        self,
+        piece: Buffer,
+        position: int,
+        table: bytearray,
+        key_hash: Callable[[bytes, int], bytes],
+        seed: int,
+        end_offset: int,
+        needed_offsets: frozenset[int],
+        kept: list[tuple[Buffer, int, int]],
+        /,
+    ) -> tuple[int, int, int, int]: ...
     def keep_records(
         self, section: Buffer, verdicts: Buffer, old_base: int, append_time: int | None, base: int | None, /
     ) -> tuple[bytes, int, int]: ...
@@ -185,6 +209,7 @@ class Extension(Protocol):
     def pass_sound_batches(
         self, fd: int, position: int, end: int, next_offset: int, limit: int, /
     ) -> tuple[int, int]: ...
+    def pass_sound_bytes(self, piece: Buffer, next_offset: int, limit: int, /) -> tuple[int, int]: ...
     def send_spans(
         self, socket: int, spans: list[Span], yields: bool, refills: bool = False, /
     ) -> tuple[int, bool]: ...

@@ -1,9 +1,12 @@
 /* The work that compaction does for each record. storage/compaction/record_work.py describes each function. */
+#include "fast_path.h"
 #include "records.h"
-#include "wire.h"
 
 enum { STAYS, GOES, TOMBSTONE, KEYLESS };
 enum { HASH_BYTES = 16, SLOT_BYTES = 24, RECORD_BYTES_MIN = 7 };
+
+/* In a larger batch, the cost of Python for the batch is small beside that of its records. */
+enum { PLAIN_RECORDS_MAX = 32 };
 
 /* The records of one batch, and the offset of the latest one that was read. */
 typedef struct {
@@ -14,12 +17,24 @@ typedef struct {
     Record record;
 } Records;
 
-static bool begin(Records *records, const Py_buffer *section) {
-    records->in = (Cursor){section->buf, (const uint8_t *)section->buf + section->len};
+/* The table of keys, and how they are hashed. */
+typedef struct {
+    Py_buffer table;
+    PyObject *hash, *seed;
+} Keys;
+
+static Cursor bytes_from(const Py_buffer *buffer, Py_ssize_t start) {
+    const uint8_t *first = buffer->buf;
+    return (Cursor){first + Py_MIN((size_t)start, (size_t)buffer->len), first + buffer->len};
+}
+
+static bool begin(Records *records, Cursor section) {
+    Py_ssize_t size = section.end - section.at;
+    records->in = section;
     records->index = 0;
     records->delta = -1;
-    if (records->count >= 0 && records->count <= section->len / RECORD_BYTES_MIN) return true;
-    return malformed("%zd records cannot fit into %zd bytes", records->count, section->len);
+    if (records->count >= 0 && records->count <= size / RECORD_BYTES_MIN) return true;
+    return malformed("%zd records cannot fit into %zd bytes", records->count, size);
 }
 
 INLINE bool read_next(Records *records) {
@@ -70,39 +85,85 @@ INLINE void mark(const Py_buffer *verdicts, uint64_t index, uint8_t verdict) {
     if (index < (uint64_t)verdicts->len) ((uint8_t *)verdicts->buf)[index] = verdict;
 }
 
-PyObject *map_keys(PyObject *Py_UNUSED(module), PyObject *args) {
-    Py_buffer section, table, verdicts;
-    Records records;
-    Py_ssize_t room, added = 0;
-    unsigned long long base_offset, first_offset, end_offset = 0;
-    PyObject *hash, *seed;
-    if (!PyArg_ParseTuple(args, "y*nKnw*OOnw*K", &section, &records.count, &base_offset, &records.last_delta, &table,
-                          &hash, &seed, &room, &verdicts, &first_offset))
-        return NULL;
-    records.base_offset = base_offset;
-    bool ok = begin(&records, &section);
-    for (; ok && records.index < records.count && (ok = read_next(&records)); records.index++) {
+/* The slot for the key of the latest record that was read. NULL after an exception. */
+INLINE uint8_t *slot_of_key(const Records *records, const Keys *keys, uint8_t digest[HASH_BYTES]) {
+    return hash_key(&records->record, keys->hash, keys->seed, digest) ? slot_of(&keys->table, digest) : NULL;
+}
+
+typedef struct {
+    Keys keys;
+    Py_buffer verdicts;
+    Py_ssize_t room, added;
+    unsigned long long first_offset, end_offset;
+} Mapping;
+
+static bool map_records(Records *records, Mapping *m) {
+    for (; records->index < records->count; records->index++) {
         uint8_t digest[HASH_BYTES], *slot;
-        if (records.offset < first_offset) continue;
-        if (records.record.key_size < 0) {
-            mark(&verdicts, records.offset - first_offset, KEYLESS);
+        if (!read_next(records)) return false;
+        if (records->offset < m->first_offset) continue;
+        if (records->record.key_size < 0) {
+            mark(&m->verdicts, records->offset - m->first_offset, KEYLESS);
             continue;
         }
-        if (added >= room || !(ok = hash_key(&records.record, hash, seed, digest) && (slot = slot_of(&table, digest))))
-            break;
+        if (m->added >= m->room) return true;
+        if (!(slot = slot_of_key(records, &m->keys, digest))) return false;
         uint64_t earlier_end = read_unsigned(slot + HASH_BYTES);
-        if (earlier_end) mark(&verdicts, earlier_end - 1 - first_offset, GOES);
-        else added++;
-        end_offset = records.offset + 1;
+        if (earlier_end) mark(&m->verdicts, earlier_end - 1 - m->first_offset, GOES);
+        else m->added++;
+        m->end_offset = records->offset + 1;
         memcpy(slot, digest, HASH_BYTES);
-        write_int(slot + HASH_BYTES, 8, end_offset);
-        mark(&verdicts, records.offset - first_offset, records.record.value_size < 0 ? TOMBSTONE : STAYS);
+        write_int(slot + HASH_BYTES, 8, m->end_offset);
+        mark(&m->verdicts, records->offset - m->first_offset, records->record.value_size < 0 ? TOMBSTONE : STAYS);
     }
-    ok = ok && (records.index < records.count || finish(&records));
+    return finish(records);
+}
+
+PyObject *map_keys(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer section;
+    Records records;
+    Mapping m = {0};
+    unsigned long long base_offset;
+    if (!PyArg_ParseTuple(args, "y*nKnw*OOnw*K", &section, &records.count, &base_offset, &records.last_delta,
+                          &m.keys.table, &m.keys.hash, &m.keys.seed, &m.room, &m.verdicts, &m.first_offset))
+        return NULL;
+    records.base_offset = base_offset;
+    bool ok = begin(&records, bytes_from(&section, 0)) && map_records(&records, &m);
     PyBuffer_Release(&section);
-    PyBuffer_Release(&table);
-    PyBuffer_Release(&verdicts);
-    return ok ? Py_BuildValue("nnK", records.index, added, end_offset) : NULL;
+    PyBuffer_Release(&m.keys.table);
+    PyBuffer_Release(&m.verdicts);
+    return ok ? Py_BuildValue("nnK", records.index, m.added, m.end_offset) : NULL;
+}
+
+/* Begins the records of the batch at `in`, if that is plain. False if it is not, or after an exception. */
+static bool begin_plain(Cursor in, Batch *batch, Records *records) {
+    if (!read_batch(&in, batch) || batch->attributes & ~LOG_APPEND_TIME || batch->base_offset < 0 ||
+        batch->base_offset > INT64_MAX - batch->last_delta || batch->count < 1 || batch->count > PLAIN_RECORDS_MAX)
+        return false;
+    *records = (Records){.count = batch->count, .last_delta = batch->last_delta, .base_offset = batch->base_offset};
+    return begin(records, (Cursor){batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end});
+}
+
+PyObject *map_plain_batches(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer piece;
+    Py_ssize_t position, count = 0;
+    long long last_offset = -1;
+    Mapping m = {0};
+    if (!PyArg_ParseTuple(args, "y*nw*OOnw*K", &piece, &position, &m.keys.table, &m.keys.hash, &m.keys.seed, &m.room,
+                          &m.verdicts, &m.first_offset))
+        return NULL;
+    Batch batch;
+    Records records;
+    while (begin_plain(bytes_from(&piece, position), &batch, &records) && records.base_offset >= m.first_offset &&
+           batch.count <= m.room - m.added && map_records(&records, &m)) {
+        position += batch.size;
+        count += batch.count;
+        last_offset = batch.base_offset + batch.last_delta;
+    }
+    PyBuffer_Release(&piece);
+    PyBuffer_Release(&m.keys.table);
+    PyBuffer_Release(&m.verdicts);
+    return PyErr_Occurred() ? NULL : Py_BuildValue("nnnL", position, count, m.added, last_offset);
 }
 
 PyObject *move_keys(PyObject *Py_UNUSED(module), PyObject *args) {
@@ -120,34 +181,79 @@ PyObject *move_keys(PyObject *Py_UNUSED(module), PyObject *args) {
     return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
 }
 
+/* Fills `verdicts`, which has room for all the records. */
+static bool judge(Records *records, const Keys *keys, uint64_t end_offset, bool tombstones_stay, char *verdicts) {
+    for (; records->index < records->count; records->index++) {
+        uint8_t digest[HASH_BYTES], *slot;
+        if (!read_next(records)) return false;
+        char verdict = records->record.value_size < 0 ? TOMBSTONE : STAYS;
+        if (records->offset < end_offset) {
+            if (records->record.key_size < 0) verdict = KEYLESS;
+            else if (verdict == TOMBSTONE && !tombstones_stay) verdict = GOES;
+            else if (!(slot = slot_of_key(records, keys, digest))) return false;
+            else if (read_unsigned(slot + HASH_BYTES) > records->offset + 1) verdict = GOES;
+        }
+        verdicts[records->index] = verdict;
+    }
+    return finish(records);
+}
+
 PyObject *judge_records(PyObject *Py_UNUSED(module), PyObject *args) {
-    Py_buffer section, table;
+    Py_buffer section;
+    Keys keys;
     Records records;
     unsigned long long base_offset, end_offset;
     int tombstones_stay;
-    PyObject *hash, *seed;
-    if (!PyArg_ParseTuple(args, "y*nKny*OOKp", &section, &records.count, &base_offset, &records.last_delta, &table,
-                          &hash, &seed, &end_offset, &tombstones_stay))
+    if (!PyArg_ParseTuple(args, "y*nKny*OOKp", &section, &records.count, &base_offset, &records.last_delta, &keys.table,
+                          &keys.hash, &keys.seed, &end_offset, &tombstones_stay))
         return NULL;
     records.base_offset = base_offset;
-    PyObject *result = begin(&records, &section) ? PyByteArray_FromStringAndSize(NULL, records.count) : NULL;
-    char *verdicts = result ? PyByteArray_AsString(result) : NULL;
-    bool ok = result;
-    for (; ok && records.index < records.count && (ok = read_next(&records)); records.index++) {
-        uint8_t digest[HASH_BYTES], *slot;
-        char verdict = records.record.value_size < 0 ? TOMBSTONE : STAYS;
-        if (records.offset < end_offset) {
-            if (records.record.key_size < 0) verdict = KEYLESS;
-            else if (verdict == TOMBSTONE && !tombstones_stay) verdict = GOES;
-            else if (!(ok = hash_key(&records.record, hash, seed, digest) && (slot = slot_of(&table, digest)))) break;
-            else if (read_unsigned(slot + HASH_BYTES) > records.offset + 1) verdict = GOES;
-        }
-        verdicts[records.index] = verdict;
-    }
-    if (!(ok && finish(&records))) Py_CLEAR(result);
+    bool has_begun = begin(&records, bytes_from(&section, 0));
+    PyObject *result = has_begun ? PyByteArray_FromStringAndSize(NULL, records.count) : NULL;
+    if (result && !judge(&records, &keys, end_offset, tombstones_stay, PyByteArray_AsString(result))) Py_CLEAR(result);
     PyBuffer_Release(&section);
-    PyBuffer_Release(&table);
+    PyBuffer_Release(&keys.table);
     return result;
+}
+
+/* Whether a set has an offset. True after an exception. */
+static bool has_offset(PyObject *set, int64_t offset) {
+    PyObject *number = PyLong_FromLongLong(offset);
+    int found = number ? PySet_Contains(set, number) : -1;
+    Py_XDECREF(number);
+    return found;
+}
+
+PyObject *filter_plain_batches(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer piece;
+    Keys keys;
+    Py_ssize_t position, records_read = 0, records_kept = 0, dropped = 0;
+    unsigned long long end_offset;
+    PyObject *needed_offsets, *kept;
+    if (!PyArg_ParseTuple(args, "y*ny*OOKOO!", &piece, &position, &keys.table, &keys.hash, &keys.seed, &end_offset,
+                          &needed_offsets, &PyList_Type, &kept))
+        return NULL;
+    Batch batch;
+    Records records;
+    char verdicts[PLAIN_RECORDS_MAX];
+    while (begin_plain(bytes_from(&piece, position), &batch, &records) &&
+           judge(&records, &keys, end_offset, true, verdicts) && !memcmp(verdicts, verdicts + 1, batch.count - 1)) {
+        long long last_offset = batch.base_offset + batch.last_delta, max_timestamp = batch.max_timestamp;
+        if (verdicts[0] == STAYS) {
+            PyObject *content = PyBytes_FromStringAndSize((const char *)batch.bytes.at, batch.size);
+            if (!append_new(kept, Py_BuildValue("NLL", content, last_offset, max_timestamp))) break;
+            records_kept += batch.count;
+        } else if (verdicts[0] == GOES && !has_offset(needed_offsets, last_offset)) {
+            dropped++;
+        } else {
+            break;
+        }
+        position += batch.size;
+        records_read += batch.count;
+    }
+    PyBuffer_Release(&piece);
+    PyBuffer_Release(&keys.table);
+    return PyErr_Occurred() ? NULL : Py_BuildValue("nnnn", position, records_read, records_kept, dropped);
 }
 
 INLINE uint64_t zigzag(int64_t value) { return ((uint64_t)value << 1) ^ (value < 0 ? UINT64_MAX : 0); }

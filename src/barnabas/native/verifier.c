@@ -105,10 +105,11 @@ typedef struct {
 
 /* Keeps the unread bytes and adds more. False at the end and at any error, which Python then meets itself. */
 static bool refill(Pieces *p) {
+    if (p->read_to == p->end) return false;
     int64_t kept = p->in.end - p->in.at, wanted = Py_MIN(PIECE_BYTES, p->end - p->read_to);
     uint8_t *piece = p->buffer + KEPT_BYTES_MAX;
     memmove(piece - kept, p->in.at, kept);
-    ssize_t count = wanted > 0 ? pread(p->fd, piece, wanted, p->read_to) : 0;
+    ssize_t count = pread(p->fd, piece, wanted, p->read_to);
     if (count <= 0) return false;
     p->read_to += count;
     p->in = (Cursor){piece - kept, piece + count};
@@ -150,10 +151,14 @@ static Place walk(Pieces *p, Place sound, int64_t limit) {
     }
 }
 
+static bool is_usable(void) {
+    static int usable = -1;
+    if (usable < 0 && (usable = has_crc_instruction())) fill_after_lane();
+    return usable;
+}
+
 static Place pass_over(int fd, Place place, int64_t end, int64_t limit) {
-    static int is_usable = -1;
-    if (is_usable < 0 && (is_usable = has_crc_instruction())) fill_after_lane();
-    uint8_t *buffer = is_usable ? malloc(KEPT_BYTES_MAX + PIECE_BYTES) : NULL;
+    uint8_t *buffer = is_usable() ? malloc(KEPT_BYTES_MAX + PIECE_BYTES) : NULL;
     if (!buffer) return place;
     Pieces pieces = {fd, place.position, end, {buffer, buffer}, buffer};
     Py_BEGIN_ALLOW_THREADS
@@ -173,5 +178,18 @@ PyObject *pass_sound_batches(PyObject *Py_UNUSED(module), PyObject *args) {
     if (place.position >= 0 && place.position < end && place.next_offset >= 0 && limit >= 0)
         place = pass_over(fd, place, end, limit);
 #endif
+    return Py_BuildValue("LL", place.position, place.next_offset);
+}
+
+PyObject *pass_sound_bytes(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer piece;
+    long long limit;
+    Place place = {0};
+    if (!PyArg_ParseTuple(args, "y*LL", &piece, &place.next_offset, &limit)) return NULL;
+#ifdef KNOWS_CRC_INSTRUCTION
+    Pieces whole = {-1, piece.len, piece.len, {piece.buf, (const uint8_t *)piece.buf + piece.len}, NULL};
+    if (place.next_offset >= 0 && limit >= 0 && is_usable()) place = walk(&whole, place, limit);
+#endif
+    PyBuffer_Release(&piece);
     return Py_BuildValue("LL", place.position, place.next_offset);
 }

@@ -3,9 +3,11 @@
 The memory needed is one buffer, or the largest batch. To walk headers alone, see `batch_scan.py`.
 """
 
+from collections import deque
 from collections.abc import Iterator
 
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
+from barnabas.native import extension
 from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader, parse_header
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import DiskFile
@@ -63,12 +65,31 @@ class BatchReader:
         Raises:
             CorruptBatchError: a batch is malformed, fails its CRC, is out of order or is outside `offsets`.
         """
-        end = position + self._read_size(position, self.header_at(position).size_bytes)
-        verifier = Verifier(
-            self.read, self._size, position=position, next_offset=offsets.start, limit=offsets.stop,
-            piece_bytes=end - position,
-        )  # fmt: skip
+        verifier, end = self._verifier(position, offsets)
         for _, header, batch in verifier.batches(end):
             yield batch.tobytes(), tuple.__new__(BatchHeader, header)  # a third of the cost of _make
+        self._require_no_flaw(verifier)
+
+    def verified_piece(self, position: int, offsets: range) -> tuple[bytes, int]:
+        """As `verified_batches`, but return the batches in one piece, with the offset that follows them."""
+        verifier, end = self._verifier(position, offsets)
+        piece = self.read(position, end - position)
+        if extension is not None:
+            passed, verifier.next_offset = extension.pass_sound_bytes(piece, offsets.start, offsets.stop)
+            verifier.position += passed
+        deque(verifier.batches(end), maxlen=0)
+        self._require_no_flaw(verifier)
+        return piece[: verifier.position - position], verifier.next_offset
+
+    def _verifier(self, position: int, offsets: range) -> tuple[Verifier, int]:
+        """Return a verifier for the buffer at `position`, and where that buffer ends."""
+        size = self._read_size(position, self.header_at(position).size_bytes)
+        verifier = Verifier(
+            self.read, self._size, position=position, next_offset=offsets.start, limit=offsets.stop,
+            piece_bytes=size,
+        )  # fmt: skip
+        return verifier, position + size
+
+    def _require_no_flaw(self, verifier: Verifier) -> None:
         if verifier.flaw is not None:
             raise CorruptBatchError(self._file, verifier.position, verifier.flaw.what)

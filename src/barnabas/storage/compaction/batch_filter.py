@@ -67,6 +67,8 @@ class BatchFilter:
         self._transactions = transactions
         self._producers = {producer.producer_id: producer for producer in active_producers}
         self._high_watermark = high_watermark
+        last_offsets = (producer.last_data_offset for producer in self._producers.values())
+        self._needed_offsets = frozenset((high_watermark - 1, *last_offsets))  # see `_must_keep`
         self._now_ms = now_ms
         self._horizon_ms = now_ms + delete_retention_ms
         self._statistics = statistics
@@ -82,6 +84,19 @@ class BatchFilter:
             self._statistics.records_read += header.records_count if self._must_keep(header) else 0
             return self._without_records(batch, header)
         return self._filter_data(batch, header)
+
+    def filter_plain(self, kept: list[WrittenBatch], piece: bytes, position: int) -> int:
+        """As `filter`, for a run of plain batches. Add those that stay to `kept`, and return its end."""
+        statistics, count_before = self._statistics, len(kept)
+        position, records_read, records_kept, batches_dropped = self._map.filter_plain_batches(
+            piece, position, self._needed_offsets, kept
+        )
+        if records_read:
+            statistics.records_read += records_read
+            statistics.records_written += records_kept
+            statistics.batches_kept += len(kept) - count_before
+            statistics.batches_dropped += batches_dropped
+        return position
 
     # Delete horizons ---------------------------------------------------------------------------
 
@@ -165,12 +180,12 @@ class BatchFilter:
         if header.records_count == 0 and len(batch) == HEADER_BYTES:
             return self._unchanged(batch, header)
         self._statistics.batches_emptied += 1
-        return WrittenBatch(emptied_batch(header), header.last_offset, header.max_timestamp)
+        return emptied_batch(header), header.last_offset, header.max_timestamp
 
     def _unchanged(self, batch: bytes, header: BatchHeader) -> WrittenBatch:
         self._statistics.batches_kept += 1
         self._statistics.records_written += header.records_count
-        return WrittenBatch(batch, header.last_offset, header.max_timestamp)
+        return batch, header.last_offset, header.max_timestamp
 
     def _rewritten(
         self, section: bytes, header: BatchHeader, verdicts: bytearray, horizon_ms: int | None
@@ -180,7 +195,7 @@ class BatchFilter:
             Verdicts.TOMBSTONE
         )
         content, max_timestamp = batch_by_verdicts(section, header, verdicts, horizon_ms)
-        return WrittenBatch(content, header.last_offset, max_timestamp)
+        return content, header.last_offset, max_timestamp
 
 
 def records_of(batch: bytes, header: BatchHeader, record_bytes_max: int = RECORD_BYTES_MAX) -> bytes:

@@ -7,7 +7,6 @@ compaction process of a killed broker may still have an old one open.
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 from barnabas.storage.compaction.task import CleanedGroup, SegmentToClean
 from barnabas.storage.indexes.offset_index import OffsetIndex
@@ -39,12 +38,8 @@ class CleaningDamageError(Exception):
     """The log to compact is corrupt or unsupported."""
 
 
-class WrittenBatch(NamedTuple):
-    """A batch that survived compaction, ready to be appended to the new segment."""
-
-    content: Buffer
-    last_offset: int
-    max_timestamp: int
+WrittenBatch = tuple[Buffer, int, int]
+"""A batch that survived compaction, with its last offset and its largest timestamp."""
 
 
 class CleanedSegment:
@@ -94,11 +89,13 @@ class CleanedSegment:
         """
         if not batches:
             return 0
-        if batches[-1].last_offset - self._base_offset > RELATIVE_OFFSET_MAX:
+        _, highest_offset, _ = batches[-1]
+        if highest_offset - self._base_offset > RELATIVE_OFFSET_MAX:
             raise CleaningDamageError(
-                f"offset {batches[-1].last_offset} is beyond what a segment from {self._base_offset} may hold"
+                f"offset {highest_offset} is beyond what a segment from {self._base_offset} may hold"
             )
-        if self.size + sum([len(batch.content) for batch in batches]) > SEGMENT_BYTES_MAX:
+        contents = [content for content, _, _ in batches]
+        if self.size + sum(map(len, contents)) > SEGMENT_BYTES_MAX:
             raise SegmentTooLargeError(
                 f"its compacted segment {self._base_offset} would exceed {SEGMENT_BYTES_MAX} bytes, because "
                 "rewritten batches are larger than their originals. The log is sound, and its old segments "
@@ -115,7 +112,7 @@ class CleanedSegment:
                 self._since_entry = 0
             position += len(content)
             self._since_entry += len(content)
-        written = self._file.write_at(self.size, [batch.content for batch in batches])
+        written = self._file.write_at(self.size, contents)
         self.size += written
         self._since_sync += written
         if self._since_sync >= SYNC_INTERVAL_BYTES:

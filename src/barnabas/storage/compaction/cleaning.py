@@ -8,6 +8,7 @@ It normally runs in a child process (`cleaning_process.py`).
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import DecodeError
@@ -17,11 +18,12 @@ from barnabas.storage.compaction.cleaned_segment import (
     CleanedSegment,
     CleaningDamageError,
     SegmentTooLargeError,
+    WrittenBatch,
     remove_cleaned_files,
 )
 from barnabas.storage.compaction.grouping import SizedSegment, group_segments
 from barnabas.storage.compaction.offset_map import OffsetMap
-from barnabas.storage.compaction.segment_pieces import Piece, read_pieces
+from barnabas.storage.compaction.segment_pieces import other_batches, read_pieces
 from barnabas.storage.compaction.task import (
     CleanedGroup,
     CleaningFailure,
@@ -191,7 +193,7 @@ class InProcessCleaning:
         ]
         return SizedSegment(segment, *sizes)
 
-    def _pieces(self, file: DiskFile, segment: SegmentToClean) -> Iterator[Piece]:
+    def _pieces(self, file: DiskFile, segment: SegmentToClean) -> Iterator[bytes]:
         offsets = range(segment.base_offset, self._ends[segment.base_offset])
         return read_pieces(file, segment.size_bytes, offsets, self._task.io_buffer_bytes, self._count_read)
 
@@ -231,10 +233,17 @@ class InProcessCleaning:
             self._task.max_decompressed_message_bytes,
         )
         statistics = self._statistics
+
+        def map_plain(piece: bytes, position: int) -> int:
+            end, records_read = offset_map.put_plain_batches(piece, position)
+            statistics.map_bytes_read += end - position
+            statistics.map_records_read += records_read
+            return end
+
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
         try:
             for piece in self._pieces(file, segment):
-                for batch, header in piece:
+                for batch, header in other_batches(piece, map_plain):
                     statistics.map_bytes_read += len(batch)
                     last_offset = header.base_offset + header.last_offset_delta
                     if last_offset < first_dirty:
@@ -284,19 +293,15 @@ class InProcessCleaning:
     ) -> bool:
         """Copy a segment's surviving records; return whether anything changed."""
         statistics = self._statistics
-        has_changed = False
+        changed_before = statistics.batches_changed
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
         try:
             for piece in self._pieces(file, segment):
-                kept = []
-                for batch, header in piece:
-                    statistics.bytes_read += len(batch)
-                    stays = batch_filter.filter(batch, header)
-                    if stays is not None:
+                kept: list[WrittenBatch] = []
+                statistics.bytes_read += len(piece)
+                for batch, header in other_batches(piece, partial(batch_filter.filter_plain, kept)):
+                    if (stays := batch_filter.filter(batch, header)) is not None:
                         kept.append(stays)
-                        has_changed |= stays.content is not batch
-                    else:
-                        has_changed = True
                 written = cleaned.append(kept)
                 statistics.bytes_written += written
                 self._throttle(written)
@@ -305,7 +310,7 @@ class InProcessCleaning:
                 batch_filter.aborted_kept.clear()
         finally:
             file.close()
-        return has_changed
+        return statistics.batches_changed > changed_before
 
 
 def _dirty_segments(task: CleaningTask) -> list[SegmentToClean]:

@@ -9,6 +9,7 @@ cannot construct collisions, as they can for Kafka's MD5.
 
 from xxhash import xxh3_128_digest
 
+from barnabas.native import extension
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.storage.compaction.record_work import SLOT_BYTES, judge_records, map_keys, move_keys
 from barnabas.storage.compaction.verdicts import Verdicts
@@ -94,6 +95,32 @@ class OffsetMap:
             self.latest_offset = end_offset - 1
         return records_read
 
+    def put_plain_batches(self, piece: bytes, position: int) -> tuple[int, int]:
+        """Add the plain batches from `position` that fit without growing; return their end and record count.
+
+        See `segment_pieces.py`.
+        """
+        if extension is None:
+            return position, 0
+        slots, verdicts = len(self._table) // SLOT_BYTES, self._verdicts
+        limit = self._entries_limit
+        if slots < self._slots_max:
+            limit = min(limit, (3 * slots - 1) // 4)
+        position, records_read, added, last_offset = extension.map_plain_batches(
+            piece,
+            position,
+            self._table,
+            xxh3_128_digest,
+            self._seed,
+            limit - self.entries,
+            verdicts.of_offsets,
+            verdicts.first_offset,
+        )
+        if records_read:
+            self.entries += added
+            self.note_read_to(last_offset)
+        return position, records_read
+
     def _make_room(self, entries: int) -> None:
         """Grow the table until these entries fill at most three quarters of it, or to its full size."""
         slots, needed = len(self._table) // SLOT_BYTES, entries * 4 // 3 + 1
@@ -121,4 +148,23 @@ class OffsetMap:
             self._seed,
             self.latest_offset + 1,
             tombstones_stay,
+        )
+
+    def filter_plain_batches(
+        self, piece: bytes, position: int, needed_offsets: frozenset[int], kept: list[tuple[Buffer, int, int]]
+    ) -> tuple[int, int, int, int]:
+        """Keep or drop the plain batches from `position` whose records all have a value and stay, or all go.
+
+        Args:
+            needed_offsets: a batch that ends at one of these is not dropped, but ends the run.
+            kept: gets a `WrittenBatch` for each that stays.
+
+        Returns:
+            Their end, the number of records read and kept, and the number of batches dropped.
+        """
+        if extension is None:
+            return position, 0, 0, 0
+        end_offset = self.latest_offset + 1
+        return extension.filter_plain_batches(
+            piece, position, self._table, xxh3_128_digest, self._seed, end_offset, needed_offsets, kept
         )

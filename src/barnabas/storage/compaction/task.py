@@ -157,6 +157,10 @@ class CleaningStatistics:
     elapsed_ms: int = 0
     throttled_ms: int = 0
 
+    @property
+    def batches_changed(self) -> int:
+        return self.batches_rewritten + self.batches_emptied + self.batches_dropped
+
 
 class FailureKind(Enum):
     """Why a compaction run failed."""
