@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from unittest import mock
 
@@ -268,6 +268,26 @@ def test_a_callback_runs_before_end_of_iteration_hooks_and_those_before_later_ti
         running.on_loop(start)
         assert done.wait(10)
     assert seen == ["soon", "end of turn", "late"]
+
+
+def test_a_prompt_call_does_not_wait_for_the_backlog() -> None:
+    running, seen = Running(), []
+
+    def slowly(connection: Connection, frame: bytes) -> None:
+        seen.append("request")
+        if len(seen) == 8:  # by now the other requests are in the backlog
+            running.reactor.call_promptly(lambda: seen.append("prompt"))
+        time.sleep(0.015)
+        echo(connection, frame)
+
+    handler = Handler(slowly)
+    listener = running.listen(handler)
+    with running, ExitStack() as stack:
+        clients = [stack.enter_context(client_of(listener)) for _ in range(12)]
+        handler.wait(lambda one: len(one.opened) == 12)
+        running.on_loop(lambda: [client.send(b"costly") for client in clients])
+        assert [client.receive() for client in clients] == [b"costly"] * 12
+    assert seen.index("prompt") == 8
 
 
 def test_calls_from_many_threads_all_run_in_each_threads_order() -> None:

@@ -1,7 +1,6 @@
 """A failed sync is never a success, on real files: the system call itself fails, once, as on Linux."""
 
 import errno
-import os
 import stat
 import subprocess
 import threading
@@ -18,40 +17,14 @@ from harness.cluster import eventually
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 from tests.support.mounts import small_file_system, thin_ext4, volume_that_ignores_case
-from tests.support.native_syncs import send_native_syncs_through_os
+from tests.support.sync_hooks import before_sync, failing_once
+
+__all__ = ["before_sync"]
 
 SYNCS = "log.flush.interval.messages=1"
 NO_SYNCS = f"log.flush.interval.messages={2**63 - 1}"
 SEGMENT = f"t-0/{0:020}.log"
 MARKER = ".kafka_cleanshutdown"
-
-
-@pytest.fixture
-def before_sync(monkeypatch):
-    """A list of functions that get the status of each file before it is synced, and may raise."""
-    hooks = []
-    for name in {"fsync", "fdatasync"}.intersection(dir(os)):
-
-        def sync(fd, real=getattr(os, name)):  # noqa: B008
-            for hook in hooks:
-                hook(os.fstat(fd))
-            real(fd)
-
-        monkeypatch.setattr(os, name, sync)
-    send_native_syncs_through_os(monkeypatch)
-    return hooks
-
-
-def failing_once(path, number, wait=lambda: None):
-    left = [os.stat(path)]
-
-    def fail(status):
-        if left and os.path.samestat(status, left[0]):
-            left.clear()
-            wait()
-            raise OSError(number, os.strerror(number))
-
-    return fail
 
 
 @pytest.mark.parametrize("name", ["EIO", "ENOMEM", "EPERM", "EINVAL", "EOPNOTSUPP"])

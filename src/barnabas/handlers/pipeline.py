@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 def pipeline_if_safe(context: "RequestContext", idempotent: "Sequence[AppendPartition | Partition]") -> None:
     """Let the next Produce start while this one waits, unless its batches with a producer id forbid that."""
-    if not context.is_whole or have_no_other_replicas(context, idempotent):
+    if not idempotent or not context.is_whole or have_no_other_replicas(context, idempotent):
         context.allow_pipelining(is_idempotent=bool(idempotent))
 
 

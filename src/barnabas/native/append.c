@@ -146,6 +146,15 @@ void note_batch(PyObject *grant, const Batch *batch) {
     if (batch->producer_id >= 0) note_in_producer(grant, batch, last_offset);
 }
 
+/* If the log is already withheld and queued for its next sync, `Grant.appended` would only count the append. */
+static bool joins_queued_sync(PyObject *log) {
+    PyObject *flushes = SLOT(log, flushes);
+    if (!flushes || flushes == Py_None || INT(SLOT(log, config), flush_messages) != 1) return false;
+    if (SLOT(SLOT(log, durability), held) == Py_None || !look_up(SLOT(flushes, _due), Py_NewRef(log))) return false;
+    ADD(flushes, _appends, 1);
+    return true;
+}
+
 void end_notes(PyObject *grant, const Batch *last) {
     int64_t last_offset = last->base_offset + last->last_delta;
     PyObject *log = SLOT(grant, log), *segment = SLOT(grant, segment);
@@ -154,7 +163,7 @@ void end_notes(PyObject *grant, const Batch *last) {
     PyObject *end_before = Py_XNewRef(SLOT(log, log_end_offset_metadata));
     SET(log, log_end_offset_metadata, end);
     SET_INT(SLOT(log, producers), map_end_offset, last_offset + 1);
-    if (IS_TRUE(grant, syncs)) Py_XDECREF(CALL(grant, "appended", "(O)", end_before));
+    if (IS_TRUE(grant, syncs) && !joins_queued_sync(log)) Py_XDECREF(CALL(grant, "appended", "(O)", end_before));
     Py_XDECREF(end_before);
 }
 

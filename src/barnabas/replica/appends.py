@@ -284,10 +284,13 @@ class Appends:
     def _await_sync(
         self, waiting: list[Undecided], synced: Callable[[int], None], owner: Hashable | None
     ) -> None:
-        partitions = [entry[1] for entry in waiting]
+        partitions, logs = [], []
+        for _, partition, _ in waiting:
+            partitions.append(partition)
+            logs.append(partition.log)
         is_blocked = getattr(owner, "requests_in_flight", 0) == IDEMPOTENT_REQUESTS_MAX
-        self.note_writer([partition.log for partition in partitions], owner, is_blocked)
-        self._produces.try_complete_else_watch(DelayedSync(waiting, synced, self._clock), partitions, owner)
+        self.note_writer(logs, owner, is_blocked)
+        self._produces.watch(DelayedSync(waiting, synced, self._clock), partitions, owner)
 
     def _respond_when_replicated(  # noqa: PLR0917 - the arguments of `append`
         self,

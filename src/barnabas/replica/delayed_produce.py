@@ -125,7 +125,8 @@ class DelayedSync(DelayedOperation):
 
     def on_complete(self, reason: Enum | None) -> None:
         del reason
-        self._decide()
+        if self._waiting:
+            self._decide()
         for result, _, _ in self._waiting:
             result.error_code = ErrorCode.REQUEST_TIMED_OUT
         synced = self._synced

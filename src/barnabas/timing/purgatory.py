@@ -177,10 +177,12 @@ class Purgatory:
             keys: at least one; not copied, so they must not change. Equal keys count once.
             owner: usually the connection; see `cancel_owner`.
         """
+        return (self._stop_reason is None and operation.try_complete()) or self.watch(operation, keys, owner)
+
+    def watch(self, operation: DelayedOperation, keys: Sequence[Hashable], owner: Hashable | None) -> bool:
+        """As `try_complete_else_watch` without the first try, for an operation that is known to wait."""
         if self._stop_reason is not None:
             operation.complete(self._stop_reason)
-            return True
-        if operation.try_complete():
             return True
         if len(keys) > 1:
             keys = tuple(dict.fromkeys(keys))

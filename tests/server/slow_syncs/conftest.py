@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.server.slow_syncs.stage import Stage
-from tests.support.native_syncs import send_native_syncs_through_os
+from tests.support.sync_hooks import send_native_syncs_through_os
 
 
 @pytest.fixture(params=["fast_path", "python_path"])

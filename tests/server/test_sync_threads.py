@@ -1,0 +1,150 @@
+"""The C extension's threads sync the usual round, and a failure there is never a success either."""
+
+import errno
+import os
+import threading
+
+import pytest
+
+from barnabas.base.errors import ErrorCode
+from barnabas.storage.flush.work import FlushWork
+from barnabas.system import sync_threads
+from barnabas.system.descriptors import Descriptor
+from barnabas.system.disk import OsDisk
+from barnabas.system.running_syncs import running_syncs
+from harness.batches import build_batch
+from harness.cluster import eventually
+from harness.threaded_broker import ThreadedBroker
+from harness.wire import Wire, produce_request
+from tests.support.sync_hooks import before_sync, failing_once
+
+pytestmark = pytest.mark.skipif(not sync_threads.IS_AVAILABLE, reason="needs Linux and the C extension")
+
+__all__ = ["before_sync"]
+
+SYNCS = "log.flush.interval.messages=1"
+SEGMENT = f"t-0/{0:020}.log"
+MARKER = ".kafka_cleanshutdown"
+
+
+def in_steady_state(wire, partitions=1):
+    """Create topic t. A partition's first round also syncs its directory, so Python runs that."""
+    wire.make_topic("t", partitions)
+    assert produce_to_all(wire, partitions) == [0] * partitions
+
+
+def request_for_all(partitions):
+    request = produce_request("t", build_batch([b"v"]))
+    (first,) = request.topic_data[0].partition_data
+    request.topic_data[0].partition_data = [
+        type(first)(index=index, records=first.records) for index in range(partitions)
+    ]
+    return request
+
+
+def produce_to_all(wire, partitions):
+    return [
+        one.error_code for one in wire.ask(request_for_all(partitions), 9).responses[0].partition_responses
+    ]
+
+
+def test_a_steady_round_syncs_each_file_once_before_the_response_and_not_in_python(
+    tmp_path, before_sync, monkeypatch
+):
+    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire:
+        in_steady_state(wire, 20)
+        synced = []
+        before_sync.append(lambda status: synced.append((status.st_ino, status.st_size)))
+        with monkeypatch.context() as patches:
+            patches.setattr(FlushWork, "run", None)
+            assert produce_to_all(wire, 20) == [0] * 20
+        segments = [(path.stat().st_ino, path.stat().st_size) for path in tmp_path.glob("t-*/*.log")]
+        assert sorted(one for one in synced if one in segments) == sorted(segments)
+    assert broker.clean
+
+
+@pytest.mark.parametrize("name", ["EIO", "ENOMEM", "ENOENT", "EINVAL", "ENOSPC"])
+def test_a_sync_that_fails_once_is_neither_repeated_nor_acknowledged(tmp_path, before_sync, name):
+    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire:
+        in_steady_state(wire, 3)
+        before_sync.append(failing_once(tmp_path / SEGMENT, getattr(errno, name)))
+        assert produce_to_all(wire, 3) == [ErrorCode.KAFKA_STORAGE_ERROR] * 3
+    assert (broker.clean, (tmp_path / MARKER).exists()) == (False, False)
+
+
+def test_a_failure_is_reported_while_another_sync_of_the_round_hangs(tmp_path, before_sync):
+    may_end, hung = threading.Event(), tmp_path / SEGMENT.replace("t-0", "t-1")
+    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire:
+        in_steady_state(wire, 2)
+        before_sync.append(failing_once(tmp_path / SEGMENT, errno.EIO))
+        before_sync.append(lambda status: os.path.samestat(status, hung.stat()) and may_end.wait(30))
+        try:
+            assert produce_to_all(wire, 2) == [ErrorCode.KAFKA_STORAGE_ERROR] * 2
+            eventually(lambda: [sync.path for sync in running_syncs()] == [str(tmp_path)], "the hung sync")
+        finally:
+            may_end.set()
+    assert not broker.clean
+
+
+def test_a_shutdown_during_a_sync_that_then_fails_is_not_clean(tmp_path, before_sync):
+    broker = ThreadedBroker(tmp_path, SYNCS)
+
+    def wait_for_the_shutdown():
+        broker.broker.stop()
+        eventually(lambda: broker.broker._logs.registry.group_commit._is_stopping, "the shutdown")
+        threading.Event().wait(0.2)  # time for a second sync to overtake this one
+
+    with Wire(broker.port) as wire:
+        in_steady_state(wire)
+        before_sync.append(failing_once(tmp_path / SEGMENT, errno.EIO, wait_for_the_shutdown))
+        assert produce_to_all(wire, 1) == [ErrorCode.KAFKA_STORAGE_ERROR]
+    assert (broker.wait(), (tmp_path / MARKER).exists()) == (False, False)
+
+
+def test_a_round_does_not_overtake_a_background_flush_that_then_fails(tmp_path, before_sync):
+    has_begun, may_fail = threading.Event(), threading.Event()
+    with ThreadedBroker(tmp_path, "log.flush.interval.messages=2") as broker, Wire(broker.port) as wire:
+        wire.make_topic("t")
+        assert wire.produce_values("t", [b"1", b"2"]) == wire.produce_values("t", [b"3"]) == 0
+        registry = broker.broker._logs.registry
+        before_sync.append(
+            failing_once(tmp_path / SEGMENT, errno.EIO, lambda: has_begun.set() or may_fail.wait(30))
+        )
+        work = registry.get("t", 0).begin_flush()
+        background = threading.Thread(target=work.try_run)
+        background.start()
+        assert has_begun.wait(30)
+        wire.send(request_for_all(1), 9)
+        eventually(lambda: registry.group_commit.statistics().rounds == 2, "the round")
+        assert not wire.is_readable(0.1)
+        may_fail.set()
+        assert wire.receive().responses[0].partition_responses[0].error_code == ErrorCode.KAFKA_STORAGE_ERROR
+        background.join()
+        work.release()
+
+
+def test_a_sync_in_a_directory_that_was_replaced_is_not_acknowledged(tmp_path):
+    with ThreadedBroker(tmp_path / "data", SYNCS) as broker, Wire(broker.port) as wire:
+        in_steady_state(wire)
+        (tmp_path / "data").rename(tmp_path / "moved")
+        (tmp_path / "data").mkdir()
+        assert produce_to_all(wire, 1) == [ErrorCode.KAFKA_STORAGE_ERROR]
+
+
+def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, before_sync):
+    threads_before, synced = set(os.listdir("/proc/self/task")), []
+    before_sync.append(synced.append)
+    threads, place = (
+        sync_threads.SyncThreads(lambda *_: None, 3),
+        (str(tmp_path), OsDisk().identity(tmp_path)),
+    )
+    files = [Descriptor(os.open(tmp_path / str(number), os.O_CREAT | os.O_RDWR)) for number in range(10)]
+    jobs = [threads.start(*place, files[: 1 + number % 10], None) for number in range(50)]
+    assert len(set(os.listdir("/proc/self/task")) - threads_before) == 3
+    threads.close()
+    assert [(job.error, len(job.times_us), job.is_in_place) for job in jobs] == [
+        (None, 1 + number % 10, True) for number in range(50)
+    ]
+    assert len(synced) == 5 * 55
+    eventually(lambda: set(os.listdir("/proc/self/task")) <= threads_before, "the end of the threads")
+    assert threads.start(*place, files, None) is None
