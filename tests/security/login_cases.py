@@ -236,10 +236,11 @@ class Cases:
             for rule in rules
         }
 
-    def _token(self, key=None, alg="RS256", *, claims=(), repeated="", **header):
+    def _token(self, key=None, alg="RS256", *, claims=(), nulls=(), repeated="", **header):
         now = int(time.time())
         given = {"sub": "alice", "iss": "issuer", "aud": "kafka", "iat": now - 900, "exp": now + 3600}
         given = {name: value for name, value in (given | dict(claims)).items() if value is not None}
+        given |= dict.fromkeys(nulls)
         parts = json.dumps({"alg": alg, **header}), "{" + repeated + json.dumps(given)[1:]
         signed = b".".join(base64url_encode(part.encode()) for part in parts)
         signature = jwt.get_algorithm_by_name(alg).sign(signed, key or self._rsa)
@@ -293,7 +294,23 @@ class Cases:
         lenient.settings["sasl.oauthbearer.clock.skew.seconds"] = "3600"
         without_handler = oauth([jwk(first)], {"signed": token()})
         del without_handler.settings["oauthbearer.sasl.server.callback.handler.class"]
+        registered = "sub", "iss", "aud", "exp", "iat", "nbf", "jti", "scope"
+        absent = {f"null {name}": token(claims={"user": "bob"}, nulls=[name]) for name in registered}
+        absent |= {f"empty {name}": token(claims={"user": "bob", name: ""}) for name in registered}
+        absent |= {
+            f"no {name} in a list": token(claims={"user": "bob", name: []}) for name in ("aud", "scope")
+        }
+        absent["null nbf, signed by another key"] = token(
+            self._other_rsa, claims={"user": "bob"}, nulls=["nbf"]
+        )
+        unverified = oauth([jwk(first)], absent)
+        for name in "issuer", "audience":
+            del unverified.settings[f"sasl.oauthbearer.expected.{name}"]
+            unverified.settings[f"sasl.oauthbearer.allow.unverified.{name}"] = "true"
+        unverified.settings["sasl.oauthbearer.sub.claim.name"] = "user"
         return {
+            "null and empty claims": oauth([jwk(first)], absent),
+            "null and empty claims that are not compared": unverified,
             "no callback handler": without_handler,
             "expired within the clock skew": lenient,
             "claims": oauth(
@@ -322,6 +339,7 @@ class Cases:
         chain = [b64encode(certificate.public_bytes(DER)).decode()]
         thumbprint = base64url_encode(certificate.fingerprint(hashes.SHA1())).decode()
         nullable = "alg", "use", "key_ops", "x5t", "x5c"
+        empty = {"alg": "", "use": "", "key_ops": [], "x5t": "", "x5c": []}
         trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority_store}
         return {
             "key ids": oauth(
@@ -382,6 +400,16 @@ class Cases:
             "null members of keys": oauth(
                 [jwk(first, kid=name, **{name: None}) for name in nullable],
                 {name: token(kid=name, x5t=thumbprint) for name in nullable},
+            ),
+            "empty members of keys": oauth(
+                [jwk(first, kid=name, **{name: value}) for name, value in empty.items()]
+                + [jwk(p256, kid="curve", alg="")],
+                {name: token(kid=name) for name in empty}
+                | {
+                    "alg, signed by another key": token(second, kid="alg"),
+                    "alg, symmetric": token(b"k" * 32, "HS256", kid="alg"),
+                    "alg of a curve": token(p256, "ES256", kid="curve"),
+                },
             ),
             "provider with a private authority": oauth(provider_url, {"valid": token(kid="a")}, trust),
             "provider with an unknown authority": replace(

@@ -42,7 +42,8 @@ _MALFORMED: Final = (jwt.PyJWTError, ValueError, TypeError, LookupError, Overflo
 class _Key(jwt.PyJWK):
     def __init__(self, entry: dict[str, Any]) -> None:
         # Only the public half can verify, and PyJWT refuses algorithms that are not for signatures.
-        super().__init__({name: value for name, value in entry.items() if name not in ("d", "alg")})
+        self._public = {name: value for name, value in entry.items() if name not in ("d", "alg")}
+        super().__init__(self._public)
         self.entry = entry
         if entry.get("x5c", []) != []:
             certificate = x509.load_der_x509_certificate(b64decode(entry["x5c"][0]))
@@ -50,6 +51,10 @@ class _Key(jwt.PyJWK):
                 raise ValueError("the certificate belongs to another key")
             for name, digest in _THUMBPRINTS.items():
                 entry.setdefault(name, base64url_encode(certificate.fingerprint(digest())).decode())
+
+    def bound_to(self, algorithm: str) -> jwt.PyJWK:
+        """Return the key as PyJWT takes it: for one algorithm."""
+        return jwt.PyJWK(self._public, algorithm)
 
 
 Keys = dict[str | None, tuple[_Key, Sequence[str]]]
@@ -64,6 +69,8 @@ def parse_keys(document: bytes) -> Keys:
             with suppress(*_MALFORMED):  # RFC 7517 asks to skip keys that are not understood
                 # Some providers write null for an absent member. Kafka accepts that except for x5c.
                 entry = {name: given[name] for name in given if given[name] is not None or name == "x5c"}
+                if entry.get("alg") == "":
+                    del entry["alg"]
                 algorithms = _ALGORITHMS[entry["kty"]]
                 if entry.get("use", "sig") != "sig" or "verify" not in entry.get("key_ops", ["verify"]):
                     continue
@@ -195,15 +202,19 @@ class TokenValidator:
             key, algorithms = found
             if not algorithms:
                 raise AuthenticationError("the token's key is shorter than 2,048 bits or not for signatures")
-            _part(token, 1)
+            unverified = _part(token, 1)
             claims = jwt.decode(
                 token,
-                key.key,
+                key.bound_to(_part(token, 0)["alg"]),
                 algorithms,
                 options={
                     "require": ["exp", "iat", self.subject_claim],
                     "verify_aud": bool(self.audiences),
                     "verify_iat": False,  # a provider's clock may be ahead
+                    # Some providers write null for an absent claim.
+                    "verify_nbf": unverified.get("nbf") is not None,
+                    "verify_jti": unverified.get("jti") is not None,
+                    "verify_sub": unverified.get("sub") is not None,
                 },
                 audience=self.audiences or None,
                 issuer=self.issuer,
@@ -219,7 +230,7 @@ class TokenValidator:
 
     def _malformed_claim(self, claims: dict[str, Any]) -> str | None:
         for name in "exp", "iat", "nbf":
-            value = claims.get(name, 0)
+            value = 0 if claims.get(name) is None else claims[name]
             if type(value) not in (int, float) or not 0 <= value <= min(claims["exp"], _SECONDS_MAX):
                 return name
         if not isinstance(claims.get("iss") or "", str):
