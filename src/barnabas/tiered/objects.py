@@ -7,6 +7,7 @@ will be, so anybody may delete it, however late the request arrives.
 """
 
 import logging
+from collections.abc import Iterable
 
 from barnabas.protocol.checksum import crc32c
 from barnabas.system.disk import Buffer
@@ -20,6 +21,7 @@ from barnabas.tiered.layout import (
     SegmentIndex,
 )
 from barnabas.tiered.store import (
+    NOT_THE_STORE,
     CorruptObjectError,
     MissingObjectError,
     ObjectExistsError,
@@ -52,8 +54,22 @@ class PartitionObjects:
     def get(self, segment: RemoteSegment, name: str, checksum: int) -> Buffer:
         content = self._store.get(self.key(segment, name))
         if crc32c(content, 0) != checksum:
+            self._check_origin(self.key(segment, name), content)
             raise CorruptObjectError(f"{self.key(segment, name)} is corrupt: checksum mismatch")
         return content
+
+    def _check_origin(self, key: str, content: Buffer) -> None:
+        """Raise a retriable StoreError unless the store lists an object of this size under the key."""
+        folder, _, name = key.rpartition("/")
+        if self._store.sizes(f"{folder}/").get(name) != len(content):
+            raise StoreError(f"{key} was not read as it is listed: {NOT_THE_STORE}")
+
+    def check_upload(self, segment: RemoteSegment, names: Iterable[str]) -> None:
+        """Raise StoreError unless the store lists these objects of a segment."""
+        if missing := set(names).difference(self._store.children(self.key(segment, ""))):
+            raise StoreError(
+                f"{self.key(segment, min(missing))} was uploaded, but the store does not list it"
+            )
 
     def recent_batches(self, segment: RemoteSegment) -> bytes:
         """Download a segment's `.batches` file (producers' last batches, for deduplication); b"" if none.
@@ -61,9 +77,11 @@ class PartitionObjects:
         The content has its own checksum.
         """
         try:
-            return bytes(self._store.get(self.key(segment, BATCHES_NAME)))
+            content = self._store.get(self.key(segment, BATCHES_NAME))
         except MissingObjectError:
             return b""
+        self._check_origin(self.key(segment, BATCHES_NAME), content)
+        return bytes(content)
 
     def index(self, segment: RemoteSegment) -> SegmentIndex:
         content = self.get(segment, INDEX_NAME, segment.index_crc32c)
@@ -82,7 +100,12 @@ class PartitionObjects:
                 raise CorruptObjectError(f"{self.prefix} has segments, but its manifests are missing")
             return Manifest()
         key = self._manifest_key(sequence)
-        manifest = Manifest.decode(self._store.get(key), key)
+        content = self._store.get(key)
+        try:
+            manifest = Manifest.decode(content, key)
+        except CorruptObjectError:
+            self._check_origin(key, content)
+            raise
         if manifest.sequence != sequence:
             raise CorruptObjectError(f"{key} is corrupt: it has sequence number {manifest.sequence}")
         return manifest

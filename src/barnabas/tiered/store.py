@@ -1,7 +1,11 @@
-"""The four operations that tiered storage needs of an object store. All of them block.
+"""The operations that tiered storage needs of an object store. All of them block.
 
 Objects are small and written with one request: a killed multipart upload would leave parts that obstore can
 neither list nor abort. `file://` does not use obstore, whose local store does not promise to sync.
+
+A proxy in front of a store can respond in its place, with a 404 or with a maintenance page and status 200.
+obstore takes such a page for an object, an empty listing or a successful write. So only the store's own error
+code proves that an object is missing, and only an entry in a listing proves that it is there.
 """
 
 import os
@@ -11,7 +15,7 @@ from contextlib import contextmanager, suppress
 from datetime import timedelta
 from http.client import responses
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
 from barnabas.storage.checkpoints.directory_checkpoints import make_dirs_durably
@@ -19,6 +23,8 @@ from barnabas.system import file_calls
 from barnabas.system.disk import Buffer, OsDisk
 from barnabas.system.extras import install_hint
 from barnabas.system.modes import closed_opener
+
+NOT_THE_STORE: Final = "a proxy or another server seems to respond in place of the store"
 
 
 class StoreError(Exception):
@@ -51,6 +57,9 @@ class ObjectStore(Protocol):
 
         Such a directory can be empty: MinIO leaves one, named like the object, after an interrupted write.
         """
+
+    def sizes(self, prefix: str) -> dict[str, int]:
+        """Return the names and sizes of the objects directly below a prefix."""
 
     def delete(self, key: str) -> None:
         """Delete an object, or everything below a key that ends with `/`. It need not exist."""
@@ -114,6 +123,14 @@ class DirectoryStore:
         with self._path(prefix) as path, suppress(FileNotFoundError):
             return sorted(entry.name + "/" * entry.is_dir() for entry in os.scandir(path))
         return []
+
+    def sizes(self, prefix: str) -> dict[str, int]:
+        found = {}
+        for name in self.children(prefix):
+            with self._path(prefix + name) as path, suppress(FileNotFoundError):
+                if not name.endswith("/"):
+                    found[name] = path.stat().st_size
+        return found
 
     def delete(self, key: str) -> None:
         with self._path(key) as path:
@@ -205,7 +222,9 @@ class CloudStore:
             if refused or status in (401, 403):
                 raise StoreError(f"{self._url} refused the credentials ({code or 'access denied'})") from None
             if isinstance(error, FileNotFoundError):
-                raise MissingObjectError(f"{where} is missing") from None
+                if code in ("NoSuchKey", "BlobNotFound"):
+                    raise MissingObjectError(f"{where} is missing") from None
+                raise StoreError(f"{where}: HTTP status 404 ({code or 'not from the store'})") from None
             if isinstance(error, kinds.AlreadyExistsError | kinds.PreconditionError):
                 raise ObjectExistsError(f"{where} already exists") from None
             raise StoreError(f"{where}: {cause}") from None
@@ -225,16 +244,49 @@ class CloudStore:
             self._store.put(key, content, mode="create" if exclusive else "overwrite", use_multipart=False)
 
     def children(self, prefix: str) -> list[str]:
+        if not (names := self._children(prefix)):
+            self._rule_out_page(prefix)
+            names = self._children(prefix)  # the page may have just been taken down
+        return names
+
+    def _children(self, prefix: str) -> list[str]:
         with self._errors(prefix):
             found = self._store.list_with_delimiter(prefix)  # all pages
         prefixes = [path.rpartition("/")[2] + "/" for path in found["common_prefixes"]]
         return sorted(prefixes + [item["path"].rpartition("/")[2] for item in found["objects"]])
 
+    def _rule_out_page(self, prefix: str) -> None:
+        """Raise StoreError if an object that nobody writes can be read."""
+        # S3 denies access to a missing object if the permission to list has a condition.
+        with self._errors(prefix), suppress(FileNotFoundError, self._exceptions.PermissionDeniedError):
+            self._store.get(f"{prefix}barnabas-absent")
+            raise StoreError(f"{self._url}: {NOT_THE_STORE}")
+
+    def sizes(self, prefix: str) -> dict[str, int]:
+        with self._errors(prefix):
+            found = self._store.list_with_delimiter(prefix)
+        return {item["path"].rpartition("/")[2]: item["size"] for item in found["objects"]}
+
     def delete(self, key: str) -> None:
-        with self._errors(key):
-            if not key.endswith("/"):
-                with suppress(FileNotFoundError):  # only S3 reports success for a missing object
-                    self._store.delete(key)
-                return
-            for page in self._store.list(key, chunk_size=1000):
+        if not key.endswith("/"):
+            self._delete_object(key)
+        elif not self._delete_below(key):
+            self._rule_out_page(key)
+            self._delete_below(key)
+
+    def _delete_object(self, key: str) -> None:
+        with suppress(MissingObjectError), self._errors(key):
+            try:
+                self._store.delete(key)
+            except FileNotFoundError:  # only S3 reports success for a missing object
+                self._store.get(key)  # obstore drops the error code of a deletion in a batch
+                raise
+
+    def _delete_below(self, prefix: str) -> bool:
+        """Return whether there was anything to delete."""
+        has_deleted = False
+        with self._errors(prefix):
+            for page in self._store.list(prefix, chunk_size=1000):
                 self._store.delete([item["path"] for item in page])
+                has_deleted = True
+        return has_deleted

@@ -84,9 +84,17 @@ def upload(
         puts.append(partial(objects.put, segment, INDEX_NAME, index))
         for name, path in zip((BATCHES_NAME, SNAPSHOT_NAME), log.producers.paths(offsets.stop), strict=True):
             puts.append(partial(_put_snapshot, objects, segment, name, log.directory.disk, path))
-        *_, snapshot_crc32c = yield from _run_all(context.copies, puts)
+        *_, batches_crc32c, snapshot_crc32c = yield from _run_all(context.copies, puts)
     finally:
         leased.release()
+    # A proxy's maintenance page passes for a successful write, and the local segment will be deleted.
+    optional = {BATCHES_NAME: batches_crc32c, SNAPSHOT_NAME: snapshot_crc32c}
+    names = [
+        INDEX_NAME,
+        *(chunk.name for chunk in chunks),
+        *(name for name in optional if optional[name] >= 0),
+    ]
+    yield from _run_all(context.copies, [partial(objects.check_upload, segment, names)])
     return segment._replace(
         size=sum(chunk.size for chunk in chunks),
         max_timestamp=max((chunk.max_timestamp for chunk in chunks), default=-1),

@@ -80,6 +80,13 @@ class FlakyStore:
             )
         )
 
+    def sizes(self, prefix):
+        return self._request(
+            lambda: {
+                key[len(prefix) :]: len(one) for key, one in self.objects.items() if key.startswith(prefix)
+            }
+        )
+
     def delete(self, key):
         for name in [name for name in self.objects if name.startswith(key)]:
             self._request(partial(self.objects.pop, name, None))
