@@ -33,6 +33,7 @@ from harness.tiered import (
 from harness.waiting import wait_until
 from harness.wire import fetch_request
 from tests.support.globbing import files
+from tests.tiered.page_proxy import PAGES, proxy_of
 
 BATCHES = [
     build_batch([bytes([n]) * 1500] * 2, timestamp=TIMESTAMP_MS + 10 * n, step_ms=5) for n in range(10)
@@ -401,4 +402,28 @@ def test_a_config_that_goes_missing_in_a_running_broker_keeps_the_remote_records
         for name in ("u", "v"):  # they show that several rounds have run
             fill(wire, name)
         assert wire.lookup("t", EARLIEST).offset == 0
+        assert list(wire.scan("t")) == STORED
+
+
+@pytest.mark.extended
+def test_no_record_is_lost_to_a_proxys_page_and_its_fetch_is_retriable(s3, tmp_path):
+    swallowed, page = [], []
+
+    def page_for(method, path):
+        if method == "PUT" and path.endswith(".log") and not swallowed:
+            swallowed.append(path)
+            return PAGES["HTML"]
+        return page and page[0]
+
+    with (
+        proxy_of(s3, page_for) as proxied,
+        tiered_broker(tmp_path, proxied) as broker,
+        connect(broker) as wire,
+    ):
+        fill(wire, "t")
+        page.append(PAGES["404"])
+        assert fetch_error(wire, "t", 0) == ErrorCode.KAFKA_STORAGE_ERROR
+        page.clear()
+        assert swallowed
+        wait_until(lambda: wire.fetch("t", 0).records, "the first records")
         assert list(wire.scan("t")) == STORED

@@ -1,67 +1,16 @@
 """A proxy in front of the store responds in its place. Only the store's own response proves anything."""
 
-import http.client
-import threading
-from contextlib import closing, contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-
 import pytest
 
-from barnabas.base.errors import ErrorCode
 from barnabas.protocol.checksum import crc32c
 from barnabas.tiered.layout import BATCHES_NAME, Manifest, RemoteSegment
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.store import CloudStore, CorruptObjectError, MissingObjectError, StoreError
-from harness.s3 import S3
-from harness.tiered import tiered_broker
-from harness.waiting import wait_until
-from tests.tiered.test_broker import STORED, connect, fetch_error, fill
+from tests.tiered.page_proxy import HTML, PAGES, proxy_of
 
 pytestmark = pytest.mark.extended
 
-HTML = b"<html><head><title>Maintenance</title></head><body><p>Back soon</p></body></html>"
-PAGES = {
-    "404": (404, HTML),
-    "empty 404": (404, b""),
-    "HTML": (200, HTML),
-    "JSON": (200, b'{"message": "maintenance"}'),
-    "empty": (200, b""),
-}
 SEGMENT = RemoteSegment(0, 10, 1, 7, 0, 0)
-
-
-@contextmanager
-def proxy_of(server, page_for):
-    """Yield the server behind a proxy, which responds itself where `page_for(method, path)` has a page."""
-
-    class Handler(BaseHTTPRequestHandler):
-        def respond(self):
-            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            if page := page_for(self.command, self.path):
-                (status, content), headers = (
-                    page,
-                    {"ETag": '"5f3-264"', "Content-Length": len(page[1])}.items(),
-                )
-            else:
-                with closing(http.client.HTTPConnection("127.0.0.1", server.port)) as connection:
-                    connection.request(self.command, self.path, body, self.headers)
-                    response = connection.getresponse()
-                    status, content, headers = response.status, response.read(), response.getheaders()
-            self.send_response_only(status)
-            for name, value in headers:
-                if name != "Transfer-Encoding":
-                    self.send_header(name, value)
-            self.end_headers()
-            self.wfile.write(content)
-
-        do_GET = do_PUT = do_POST = do_DELETE = respond  # noqa: N815
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as proxy:
-        threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
-        try:
-            yield S3(proxy.server_port)
-        finally:
-            proxy.shutdown()
 
 
 @pytest.fixture
@@ -123,26 +72,3 @@ def test_the_other_stores_prove_absence_with_their_error_codes(scheme, code):
         with pytest.raises(MissingObjectError):
             store.get("absent")
         assert_retriable(lambda: store.get("other"))
-
-
-def test_no_record_is_lost_to_a_page_and_its_fetch_is_retriable(s3, tmp_path):
-    swallowed, page = [], []
-
-    def page_for(method, path):
-        if method == "PUT" and path.endswith(".log") and not swallowed:
-            swallowed.append(path)
-            return PAGES["HTML"]
-        return page and page[0]
-
-    with (
-        proxy_of(s3, page_for) as proxied,
-        tiered_broker(tmp_path, proxied) as broker,
-        connect(broker) as wire,
-    ):
-        fill(wire, "t")
-        page.append(PAGES["404"])
-        assert fetch_error(wire, "t", 0) == ErrorCode.KAFKA_STORAGE_ERROR
-        page.clear()
-        assert swallowed
-        wait_until(lambda: wire.fetch("t", 0).records, "the first records")
-        assert list(wire.scan("t")) == STORED
