@@ -339,7 +339,6 @@ class Cases:
         chain = [b64encode(certificate.public_bytes(DER)).decode()]
         thumbprint = base64url_encode(certificate.fingerprint(hashes.SHA1())).decode()
         nullable = "alg", "use", "key_ops", "x5t", "x5c"
-        empty = {"alg": "", "use": "", "key_ops": [], "x5t": "", "x5c": []}
         trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority_store}
         return {
             "key ids": oauth(
@@ -401,21 +400,26 @@ class Cases:
                 [jwk(first, kid=name, **{name: None}) for name in nullable],
                 {name: token(kid=name, x5t=thumbprint) for name in nullable},
             ),
-            "empty members of keys": oauth(
-                [jwk(first, kid=name, **{name: value}) for name, value in empty.items()]
-                + [jwk(p256, kid="curve", alg="")],
-                {name: token(kid=name) for name in empty}
-                | {
-                    "alg, signed by another key": token(second, kid="alg"),
-                    "alg, symmetric": token(b"k" * 32, "HS256", kid="alg"),
-                    "alg of a curve": token(p256, "ES256", kid="curve"),
-                },
-            ),
+            "empty members of keys": self._empty_members(p256),
             "provider with a private authority": oauth(provider_url, {"valid": token(kid="a")}, trust),
             "provider with an unknown authority": replace(
                 oauth(provider_url, {"valid": token(kid="a")}), alone=True
             ),
         }
+
+    def _empty_members(self, p256):
+        token, first, second = self._token, self._rsa, self._other_rsa
+        empty = {"alg": "", "use": "", "key_ops": [], "x5t": "", "x5c": []}
+        return self._oauth(
+            [jwk(first, kid=name, **{name: value}) for name, value in empty.items()]
+            + [jwk(p256, kid="curve", alg="")],
+            {name: token(kid=name) for name in empty}
+            | {
+                "alg, signed by another key": token(second, kid="alg"),
+                "alg, symmetric": token(b"k" * 32, "HS256", kid="alg"),
+                "alg of a curve": token(p256, "ES256", kid="curve"),
+            },
+        )
 
 
 def jwk(key, **members):

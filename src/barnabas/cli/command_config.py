@@ -1,6 +1,7 @@
 """--command-config: the properties file that Kafka's tools take."""
 
 import os
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
@@ -12,7 +13,17 @@ from barnabas.security.errors import SecurityConfigError
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_KEY_PREFIXES = ("security.", "ssl.", "sasl.", "client.", "config.providers")
+_REGISTRY_PREFIX = "schema.registry."
+_KEY_PREFIXES = (
+    "security.", "ssl.", "sasl.", "client.", "config.providers", "enable.ssl.", "enable.sasl.", "https.ca.",
+    "basic.auth.", "bearer.auth.", _REGISTRY_PREFIX,
+)  # fmt: skip
+_REGISTRY_KEY = (
+    r"schema\.registry\.(url|ssl\..+)|(schema\.registry\.)?(basic\.auth\.(credentials\.source|user\.info)"
+    r"|bearer\.auth\.(credentials\.source|token|issuer\.endpoint\.url|client\.(id|secret)|scope"
+    r"|logical\.cluster|identity\.pool\.id))"
+)
+_TEXTS = f"{__name__}.texts"
 _OVERRIDES = f"{__name__}.overrides"
 
 
@@ -32,6 +43,26 @@ def client_options(context: click.Context | None = None) -> dict[str, Any]:
     """Return the keyword arguments for `Cluster` that the --command-config file sets."""
     context = context or click.get_current_context(silent=True)
     return {} if context is None else dict(context.meta.get(__name__, {}))
+
+
+def registry_properties() -> dict[str, str]:
+    """Return the file's properties for a schema registry, without the prefix `schema.registry.`.
+
+    Their references to config providers are resolved only now, so that other commands do not depend on them.
+    """
+    from barnabas.config.providers import resolve
+    from barnabas.config.sources import SettingsError, read_text_file
+
+    context = click.get_current_context(silent=True)
+    texts: Mapping[str, str] = context.meta.get(_TEXTS, {}) if context else {}
+    try:
+        return {
+            key.removeprefix(_REGISTRY_PREFIX): resolve(texts[key], texts, os.environ, read_text_file).strip()
+            for key in sorted(texts)  # a key with the prefix comes later, and wins
+            if re.fullmatch(_REGISTRY_KEY, key)
+        }
+    except SettingsError as error:
+        raise click.BadParameter(str(error), param_hint="--command-config") from None
 
 
 def override_properties(context: click.Context, properties: Mapping[str, str]) -> None:
@@ -66,7 +97,8 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
     if path is None and not overrides:
         return
     from barnabas.config.derived import resolve_values
-    from barnabas.config.sources import SettingsError, Values, from_file, read_text_file
+    from barnabas.config.sources import SettingsError, Values, from_file, read_text_file, texts_of
+    from barnabas.security.librdkafka_config import in_java_syntax
 
     used = set()
     values: Values = {}
@@ -79,7 +111,11 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
 
     try:
         if path is not None:
-            values = from_file(path, read_text_file, lambda key: key.startswith(_KEY_PREFIXES))
+            values = from_file(
+                path,
+                lambda file: in_java_syntax(read_text_file(file)),
+                lambda key: key.startswith(_KEY_PREFIXES),
+            )
             resolve_values(values, os.environ, read_text_file)
         security = ClientSecurity.from_lookup(get, _kerberos_options(get))
     except (SettingsError, SecurityConfigError) as error:
@@ -87,11 +123,11 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
     options: dict[str, Any] = {"security": security}
     if client_id := get("client.id"):
         options["client_id"] = client_id
-    context.meta[__name__] = options
+    context.meta[__name__], context.meta[_TEXTS] = options, texts_of(values)
     unused = {
         key.removesuffix(f" of {path}")
         for key in values.keys() - used
-        if not key.startswith("config.providers")
+        if not key.startswith("config.providers") and not re.fullmatch(_REGISTRY_KEY, key)
     }
     unused -= {key for key, name in JAVA_TOKEN_CLASSES.items() if get(key) == name}
     unused |= {f"{name} in sasl.jaas.config" for name in security.unused_options}

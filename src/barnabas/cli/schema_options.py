@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import click
 
 from barnabas.base.text import NotTextError, decode_text
+from barnabas.cli.command_config import client_options, registry_properties
 from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord
 from barnabas.cli.root import CommandFailed
@@ -35,7 +36,7 @@ registry_option = click.option(
     envvar=REGISTRY_VARIABLE,
     callback=lambda _context, _parameter, url: url or None,
     help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry, or else with "
-    f"{REGISTRY_VARIABLE}. Log in with https://USER:PASSWORD@HOST.",
+    f"{REGISTRY_VARIABLE}. Its login comes from --command-config.",
 )
 
 
@@ -132,13 +133,21 @@ def _require_packages(option: str) -> None:
 def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> "RegistryClient":
     """Return a client. Only one that `parses` schemas needs the `registry` extra."""
     from barnabas.registry.client import RegistryClient
+    from barnabas.registry.login import registry_login, registry_url
 
     if parses:
         _require_packages("--schema-registry")
     try:
-        return RegistryClient(url, min(timeout_s, 3600))
+        parts = registry_url(url)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--schema-registry") from None
+    context, security = click.get_current_context(silent=True), client_options().get("security")
+    brokers = [host for host, _ in context.params.get("bootstrap_server", ())] if context else []
+    try:
+        login = registry_login(parts, registry_properties(), security and security.credentials, brokers)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--command-config") from None
+    return RegistryClient(url, min(timeout_s, 3600), login)
 
 
 class PartDecoder:

@@ -10,9 +10,10 @@ from typing import Any
 import click
 
 from barnabas.base.quantities import counted
+from barnabas.cli.command_config import command_config_option
 from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_INCOMPATIBLE
-from barnabas.cli.options import Duration, ParamType, output_option
+from barnabas.cli.options import BootstrapServers, Duration, ParamType, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_notice, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import REGISTRY_VARIABLE, read_schema_file, registry_client
@@ -44,6 +45,7 @@ def _with_registry(function: Command) -> Command:
 
     @functools.wraps(function)
     def call(*, schema_registry: str, timeout: float, **arguments: Any) -> None:
+        del arguments["bootstrap_server"]  # `registry_client` reads it from the context
         try:
             function(Subjects(registry_client(schema_registry, timeout, parses=False)), **arguments)
         except RegistryError as error:
@@ -57,7 +59,11 @@ def _with_registry(function: Command) -> Command:
         "--schema-registry", metavar="URL", default="http://localhost:8081", show_default=True,
         envvar=REGISTRY_VARIABLE, help=f"The registry, or else {REGISTRY_VARIABLE}.",
     )  # fmt: skip
-    return url_option(timeout_option(output_option(call)))
+    broker_option = click.option(
+        "--bootstrap-server", "-b", type=BootstrapServers(), default="localhost:9092", show_default=True,
+        envvar="BARNABAS_BOOTSTRAP_SERVER", help="A registry on one of these hosts gets the Kafka login.",
+    )  # fmt: skip
+    return url_option(broker_option(command_config_option(timeout_option(output_option(call)))))
 
 
 def _schema_file(function: Command) -> Command:

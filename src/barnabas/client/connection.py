@@ -21,7 +21,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.frames import decode_response_header, encode_request_header
 from barnabas.security.client_config import ClientSecurity
-from barnabas.security.errors import AuthenticationError
+from barnabas.security.errors import AuthenticationError, RetriableLoginError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -229,6 +229,8 @@ class Connection:
                     result = self._read_response()
         except StopIteration as done:
             self._login_due_s = math.inf if done.value is None else began_s + done.value / 1000
+        except RetriableLoginError as error:
+            raise ConnectionLostError(f"{self.address}: {error}") from None
         except AuthenticationError as error:
             raise LoginError(f"{self.address}: {error}") from None
 

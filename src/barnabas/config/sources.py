@@ -15,7 +15,9 @@ FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 _DOTTED_KEY: Final = r"[a-z][a-z0-9_-]*(\.[A-Za-z0-9_-]+)+"
 _SECURITY_PREFIXES: Final = ("sasl.", "ssl.", "super.")
-_SECRET_KEY: Final = r"password|passphrase|secret|secret\.key|jaas\.config|keystore\.key"
+_SECRET_KEY: Final = (
+    r"password|passphrase|secret|secret\.key|jaas\.config|keystore\.key|key\.pem|user\.info|auth\.token"
+)
 _INVISIBLE: Final = "has a byte order mark, a zero-width space or a no-break space; delete it"
 
 

@@ -6,11 +6,9 @@ import re
 import shutil
 import subprocess
 from collections.abc import Callable
-from http.client import HTTPException
 from importlib.resources import files
 from pathlib import Path
 from typing import Final, NamedTuple
-from urllib.request import urlopen
 
 from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.maven import Repository
@@ -36,16 +34,9 @@ class Jar(NamedTuple):
 
     def download(self, repository: Repository, advance: Callable[[int], None]) -> None:
         """Download the jar into the cache, reporting progress in bytes, or raise LaunchError."""
-        request, content = repository.request(self.name), bytearray()
-        try:
-            with urlopen(request, timeout=60) as response:
-                while len(content) <= self.size_bytes and (piece := response.read(1 << 16)):
-                    content += piece
-                    advance(len(piece))
-        except (OSError, HTTPException, ValueError) as error:
-            raise LaunchError(f"cannot download {request.full_url}: {error}") from None
+        content = repository.download(self.name, self.size_bytes, advance)
         if hashlib.sha256(content).hexdigest() != self.sha256:
-            raise LaunchError(f"{request.full_url} does not have the pinned SHA-256 checksum")
+            raise LaunchError(f"{repository.url_of(self.name)} does not have the pinned SHA-256 checksum")
         self.path.parent.mkdir(parents=True, exist_ok=True)
         partial = self.path.with_suffix(f".{os.getpid()}.part")
         partial.write_bytes(content)

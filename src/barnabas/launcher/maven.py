@@ -3,15 +3,15 @@
 import os
 import re
 import shutil
-from base64 import b64encode
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote, urlsplit
-from urllib.request import Request
 from xml.etree import ElementTree
 
 from barnabas.launcher.errors import LaunchError
+from barnabas.security import http_client
 
 CENTRAL: Final = "https://repo.maven.apache.org/maven2"
 
@@ -23,14 +23,21 @@ class Repository:
     url: str = CENTRAL
     login: str | None = field(default=None, repr=False)
 
-    def request(self, path: str) -> Request:
-        """Return the HTTP request for a file. The login is not sent after a redirect."""
-        request = Request(f"{self.url.rstrip('/')}/{path}")
-        if self.login:
-            request.add_unredirected_header(
-                "Authorization", f"Basic {b64encode(self.login.encode()).decode()}"
+    def url_of(self, path: str) -> str:
+        return f"{self.url.rstrip('/')}/{path}"
+
+    def download(self, path: str, bytes_max: int, advance: Callable[[int], None]) -> bytes:
+        """Return a file, reporting progress in bytes, or raise LaunchError."""
+        url, headers = self.url_of(path), http_client.basic_login(self.login) if self.login else {}
+        try:
+            status, content = http_client.send(
+                url, None, headers, timeout_s=60, bytes_max=bytes_max, advance=advance
             )
-        return request
+        except OSError as error:
+            raise LaunchError(f"cannot download {url}: {error}") from None
+        if status != 200:
+            raise LaunchError(f"cannot download {url}: HTTP status {status}")
+        return content
 
 
 def central_repository() -> Repository:

@@ -67,6 +67,7 @@ class TlsConfig:
     Attributes:
         cipher_suites: IANA or OpenSSL names; empty for OpenSSL's defaults.
         is_client: for outbound connections, which need no key.
+        trusted_directory: more authorities, in files that `openssl rehash` has named.
     """
 
     keystore: StoreConfig
@@ -77,6 +78,7 @@ class TlsConfig:
     cipher_suites: tuple[str, ...] = ()
     handshake_timeout_ms: int = HANDSHAKE_TIMEOUT_MS
     is_client: bool = False
+    trusted_directory: str | None = None
 
     def __post_init__(self) -> None:
         if self.handshake_timeout_ms < 1:

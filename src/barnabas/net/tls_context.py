@@ -7,7 +7,14 @@ import ssl
 from base64 import b64decode
 
 from barnabas.net.distinguished_name import subject_of
-from barnabas.net.tls_config import PROTOCOLS, CertificateDateError, ClientAuth, TlsConfig, TlsConfigError
+from barnabas.net.tls_config import (
+    PROTOCOLS,
+    CertificateDateError,
+    ClientAuth,
+    StoreConfig,
+    TlsConfig,
+    TlsConfigError,
+)
 from barnabas.net.tls_stores import KeyPem, read_key, read_trusted
 from barnabas.net.tls_usage import is_improper_authority
 from barnabas.net.tls_validity import Validity
@@ -162,6 +169,19 @@ def make_client_context(config: TlsConfig, *, check_hostname: bool, key: KeyPem 
     return context
 
 
+def trusting_context(trusted: str | None = None) -> ssl.SSLContext:
+    """Return a client's context that trusts these PEM certificates, or else the system's authorities.
+
+    Unlike `ssl.create_default_context`, it accepts the same certificates on every Python.
+    """
+    config = TlsConfig(
+        is_client=True,
+        keystore=StoreConfig(prefix="ssl.keystore"),
+        truststore=StoreConfig(prefix="ssl.truststore", type="PEM", certificates=trusted),
+    )
+    return make_client_context(config, check_hostname=True, key=None)
+
+
 def _set_versions_and_suites(context: ssl.SSLContext, config: TlsConfig) -> None:
     enabled = [name for name in PROTOCOLS if name in config.enabled_protocols] or list(PROTOCOLS[-2:])
     if config.cipher_suites:
@@ -225,8 +245,13 @@ def _load_key(context: ssl.SSLContext, key: KeyPem) -> None:
 def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
     # Java trusts every certificate in its store, including intermediate CAs.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    if config.trusted_directory is not None:
+        context.load_verify_locations(capath=config.trusted_directory)
     if not config.truststore.is_set:
-        context.set_default_verify_paths()
+        if not config.is_client:
+            context.set_default_verify_paths()
+        elif config.trusted_directory is None:
+            context.load_default_certs()  # also those in the stores of Windows
         return
     try:
         trusted = read_trusted(config.truststore)

@@ -40,12 +40,7 @@ def read_key(store: StoreConfig, key_password: str | None) -> KeyPem:
     """Return a key store's private key and certificate chain, or raise TlsConfigError."""
     if store.type.upper() == "PEM":
         text = _pem_text(store)
-        if _KEY_LABEL not in text:
-            raise TlsConfigError(f"{_describe(store)} holds no private key in PEM")
-        if _CERTIFICATE_BEGIN not in text:
-            raise TlsConfigError(f"{_describe(store)} holds no certificate in PEM")
-        if key_password is None and any(mark in text for mark in _ENCRYPTED):
-            raise TlsConfigError(f"the private key in {_describe(store)} is encrypted: set ssl.key.password")
+        _check_key_pair(store, text, store, text, key_password)
         return KeyPem(_rewrap_pem(text, store), key_password)
     _, found = _read_pkcs12(store)
     if found.key is None:
@@ -56,6 +51,26 @@ def read_key(store: StoreConfig, key_password: str | None) -> KeyPem:
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     return KeyPem(key.decode("ascii") + "".join(map(DER_cert_to_PEM_cert, _certificates(found))), None)
+
+
+def read_key_pair(key: StoreConfig, chain: StoreConfig, key_password: str | None) -> KeyPem:
+    """Return the private key of one PEM store with the certificates of another, or raise TlsConfigError."""
+    key_text, chain_text = (_rewrap_pem(_pem_text(store), store) for store in (key, chain))
+    _check_key_pair(key, key_text, chain, chain_text, key_password)
+    keys = [block[0] for block in re.finditer(_PEM_BLOCK, key_text) if _KEY_LABEL in block[0]]
+    certificates = [block[0] for block in re.finditer(_PEM_BLOCK, chain_text) if _KEY_LABEL not in block[0]]
+    return KeyPem("".join(f"{block}\n" for block in keys + certificates), key_password)
+
+
+def _check_key_pair(
+    key: StoreConfig, key_text: str, chain: StoreConfig, chain_text: str, key_password: str | None
+) -> None:
+    if _KEY_LABEL not in key_text:
+        raise TlsConfigError(f"{_describe(key)} holds no private key in PEM")
+    if _CERTIFICATE_BEGIN not in chain_text:
+        raise TlsConfigError(f"{_describe(chain)} holds no certificate in PEM")
+    if key_password is None and any(mark in key_text for mark in _ENCRYPTED):
+        raise TlsConfigError(f"the private key in {_describe(key)} is encrypted: set ssl.key.password")
 
 
 def read_trusted(store: StoreConfig) -> str:

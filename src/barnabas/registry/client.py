@@ -1,7 +1,5 @@
 """A schema registry REST client, for the command line and the test fixtures."""
 
-import base64
-import http.client
 import json
 import time
 from collections.abc import Callable, Iterator
@@ -9,14 +7,17 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import quote, unquote
 
 from barnabas.base.text import decode_text
 from barnabas.registry import serde
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.formats import EXACT, Parsed, Parser, Style
 from barnabas.registry.limits import RESPONSE_BYTES_MAX
+from barnabas.registry.login import RegistryLogin, registry_url
 from barnabas.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema, member, resolve
+from barnabas.security import http_client
+from barnabas.security.errors import AuthenticationError
 
 _SUFFIXES = {".avsc": AVRO, ".json": JSON, ".proto": PROTOBUF}
 _BUNDLES_MAX = 128
@@ -28,20 +29,20 @@ class RegistryClient:
     """A REST client. It follows no redirects, so credentials reach no other host.
 
     Args:
-        url: http or https, with USER:PASSWORD@ for basic authentication.
+        url: http or https. USER:PASSWORD@ in it replaces the headers of `login`.
     Raises:
         ValueError: the URL is invalid.
     """
 
-    def __init__(self, url: str, timeout_s: float = 30.0) -> None:
-        self._url = urlsplit(url if "://" in url else f"http://{url}")
-        if self._url.scheme not in ("http", "https") or not self._url.hostname or self._url.port == 0:
-            raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
+    def __init__(self, url: str, timeout_s: float = 30.0, login: RegistryLogin | None = None) -> None:
+        parts = registry_url(url)
+        self._address = parts.netloc.rpartition("@")[2]
+        self._url = f"{parts.scheme}://{self._address}{parts.path.rstrip('/')}"
         self._timeout_s = timeout_s
-        self._headers = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
-        if self._url.username is not None:
-            login = unquote(f"{self._url.username}:{self._url.password or ''}")
-            self._headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+        self._login = login or RegistryLogin()
+        if parts.username is not None:
+            headers = http_client.basic_login(unquote(f"{parts.username}:{parts.password or ''}"))
+            self._login = RegistryLogin(headers=headers.copy, tls=self._login.tls)
         self._parser = Parser()
         self._bundle = lru_cache(_BUNDLES_MAX)(self._fetch_bundle)
         self._outage = (0.0, "")
@@ -50,29 +51,37 @@ class RegistryClient:
         """Send a request and return the parsed JSON response, or raise RegistryError."""
         if time.monotonic() < self._outage[0]:
             raise RegistryError(Code.BUSY, self._outage[1])
-        kind = http.client.HTTPSConnection if self._url.scheme == "https" else http.client.HTTPConnection
-        address = self._url.netloc.rpartition("@")[2]
-        try:
-            connection = kind(address, timeout=self._timeout_s)
-            try:
-                content = None if body is None else json.dumps(body).encode()
-                connection.request(method, self._url.path.rstrip("/") + path, content, self._headers)
-                response = connection.getresponse()
-                data = response.read(RESPONSE_BYTES_MAX)
-            finally:
-                connection.close()
-        except (OSError, http.client.HTTPException, UnicodeError) as error:
-            reason = f"cannot reach the schema registry at {address}: {error}"
-            self._outage = (time.monotonic() + _RETRY_AFTER_S, reason)
-            raise RegistryError(Code.BUSY, reason) from None
+        content = None if body is None else json.dumps(body).encode()
+        status, data = self._send(method, path, content)
+        if status == 401 and self._login.on_request is not None:
+            self._login = RegistryLogin(headers=self._login.on_request, tls=self._login.tls)
+            status, data = self._send(method, path, content)
+        hint = "; set its login in --command-config" if status == 401 else ""
         try:
             document = json.loads(data)
-            if response.status == 200:
+            if status == 200:
                 return document
-            raise RegistryError(member(document, "error_code", int), member(document, "message", str))
+            raise RegistryError(member(document, "error_code", int), member(document, "message", str) + hint)
         except (ValueError, RecursionError):
-            reason = f"{address} responded with HTTP {response.status}, but not as a schema registry"
+            reason = f"{self._address} responded with HTTP {status}, but not as a schema registry{hint}"
             raise RegistryError(Code.INTERNAL, reason) from None
+
+    def _send(self, method: str, path: str, content: bytes | None) -> http_client.Response:
+        try:
+            return http_client.send(
+                self._url + path,
+                content,
+                {"Content-Type": "application/vnd.schemaregistry.v1+json", **self._login.headers()},
+                method=method,
+                timeout_s=self._timeout_s,
+                bytes_max=RESPONSE_BYTES_MAX,
+                tls=self._login.tls,
+                is_direct=True,
+            )
+        except (OSError, AuthenticationError) as error:
+            reason = f"cannot reach the schema registry at {self._address}: {error}"
+            self._outage = (time.monotonic() + _RETRY_AFTER_S, reason)
+            raise RegistryError(Code.BUSY, reason) from None
 
     def _get(self, path: str) -> tuple[int, Schema]:
         document = self.request("GET", path)

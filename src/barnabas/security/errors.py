@@ -7,3 +7,7 @@ class SecurityConfigError(ValueError):
 
 class AuthenticationError(Exception):
     """A login failed. The text may be sent to the peer."""
+
+
+class RetriableLoginError(AuthenticationError):
+    """A login failed, but the next may succeed: the identity provider is down, or a token was outdated."""

@@ -10,7 +10,7 @@ from barnabas.config.definitions import BROKER, ConfigError
 from barnabas.config.listeners import protocol_map
 from barnabas.config.settings import Settings
 from barnabas.net.tls_config import TlsConfig
-from barnabas.security.client_config import ChooseKey, ClientSecurity
+from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import SecurityConfigError
 from barnabas.security.java_properties import check_certificates
 from barnabas.security.sasl.exchange import GSSAPI, check_mechanism
@@ -18,6 +18,7 @@ from barnabas.security.sasl.exchange import GSSAPI, check_mechanism
 if TYPE_CHECKING:
     from barnabas.net.tls_context import ListenerTls
     from barnabas.net.tls_stores import KeyPem
+    from barnabas.security.client_tls import ChooseKey
 
 _log = logging.getLogger(__name__)
 

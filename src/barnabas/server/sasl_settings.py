@@ -16,7 +16,6 @@ from barnabas.metadata.image import MetadataImage
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.reactor import Reactor
 from barnabas.security import java_properties, kerberos_config, krb5_conf
-from barnabas.security.client_config import provider_tls
 from barnabas.security.delegation import TokenLogins
 from barnabas.security.errors import SecurityConfigError
 from barnabas.security.jaas import JAAS_FILE, LoginModule, parse_jaas, read_jaas_file, unused_options
@@ -248,7 +247,7 @@ class SaslListeners:
         try:
             import cryptography  # noqa: F401, PLC0415 - without it, PyJWT would skip every key
 
-            from barnabas.security import documents, tokens, unsigned_tokens  # noqa: PLC0415
+            from barnabas.security import client_tls, documents, tokens, unsigned_tokens  # noqa: PLC0415
         except ImportError:
             raise SecurityConfigError(f"OAUTHBEARER needs {install_hint('oauth')}") from None
         if own.is_unsigned:
@@ -275,7 +274,7 @@ class SaslListeners:
                     "accepted; remove it"
                 )
             own.warn_of_departure(f"signed tokens need {own.prefix}{_HANDLER_KEY}={_TOKEN_HANDLER}")
-        read = partial(documents.read_document, url, tls=provider_tls(url, options))
+        read = partial(documents.read_document, url, tls=client_tls.provider_tls(url, options))
         if url.startswith("file:"):
             refresh_ms = min(refresh_ms, _KEY_FILE_REFRESH_MS)
             try:

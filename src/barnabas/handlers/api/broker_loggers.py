@@ -102,6 +102,7 @@ MODULES: Final = (
     "barnabas.replica.list_offsets",
     "barnabas.security.java_properties",
     "barnabas.security.sasl.tickets",
+    "barnabas.security.token_endpoint",
     "barnabas.security.tokens",
     "barnabas.server.broker",
     "barnabas.server.directory_failures",

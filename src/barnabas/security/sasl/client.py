@@ -28,6 +28,9 @@ class Credentials:
     password: str = field(default="", repr=False)
     token: Callable[[], str] = field(default=str, repr=False)
     extensions: Mapping[str, str] = field(default_factory=dict)
+    on_rejection: Callable[[str], bool] | None = None
+    """Called with a token that a broker has rejected. Returns whether another token could succeed."""
+
     is_delegation_token: bool = False
     """Whether the SCRAM user and password are a delegation token's id and HMAC."""
 
@@ -44,7 +47,7 @@ class Credentials:
         if self.mechanism == PLAIN:
             return plain_client(self.user, self.password)
         if self.mechanism == OAUTHBEARER:
-            return oauthbearer_client(self.token, self.extensions)
+            return oauthbearer_client(self.token, self.extensions, self.on_rejection)
         scram, nonce = SCRAM[self.mechanism], secrets.token_hex(16)
         return scram_client(scram, self.user, self.password, nonce, is_token=self.is_delegation_token)
 

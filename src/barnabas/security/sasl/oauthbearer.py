@@ -3,9 +3,10 @@
 import re
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from barnabas.security.errors import AuthenticationError
+from barnabas.security.errors import AuthenticationError, RetriableLoginError
 from barnabas.security.sasl.exchange import (
     GS2_HEADER,
     Cancel,
@@ -58,10 +59,16 @@ class OAuthBearerServer(ServerExchange):
         return ""
 
 
-def oauthbearer_client(token: Callable[[], str], extensions: Mapping[str, str]) -> ClientExchange:
+def oauthbearer_client(
+    token: Callable[[], str], extensions: Mapping[str, str], on_rejection: Callable[[str], bool] | None = None
+) -> ClientExchange:
     """Yield the client's steps of an OAUTHBEARER login: the call that gets a token, then its messages."""
     bearer = yield token
     pairs = "".join(f"{key}={value}\x01" for key, value in {"auth": f"Bearer {bearer}", **extensions}.items())
     if (yield f"n,,\x01{pairs}\x01".encode()):
+        if on_rejection is not None and on_rejection(bearer):
+            with suppress(AuthenticationError):
+                yield b"\x01"
+            raise RetriableLoginError("Authentication failed: the token was rejected, and is being replaced")
         yield b"\x01"
         raise AuthenticationError("Authentication failed: the token was rejected")

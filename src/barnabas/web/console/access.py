@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.connection import Connection
+from barnabas.net.tls_context import trusting_context
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.sasl.client import Credentials
 
@@ -64,7 +65,7 @@ class Target:
 
     @cached_property
     def peer_tls(self) -> ssl.SSLContext:
-        return ssl.create_default_context(cadata=self.trusted)
+        return trusting_context(self.trusted)
 
 
 class UserCluster(Cluster):

@@ -1,0 +1,132 @@
+"""A command's login at a schema registry: from the properties of Confluent's clients, or its Kafka login."""
+
+import ssl
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+from typing import Final
+from urllib.parse import SplitResult, urlsplit
+
+from barnabas.security.client_tls import client_tls, provider_tls
+from barnabas.security.errors import SecurityConfigError
+from barnabas.security.http_client import basic_login
+from barnabas.security.sasl.client import Credentials
+from barnabas.security.sasl.exchange import OAUTHBEARER
+from barnabas.security.token_endpoint import TokenRequest, keeper_of
+
+Headers = Callable[[], Mapping[str, str]]
+"""Returns the headers of a login. It may block, and raise AuthenticationError."""
+
+_BASIC_SOURCE: Final = "basic.auth.credentials.source"
+_BEARER_SOURCE: Final = "bearer.auth.credentials.source"
+_ISSUER_URL: Final = "bearer.auth.issuer.endpoint.url"
+_BEARER_HEADERS: Final = {
+    "bearer.auth.logical.cluster": "target-sr-cluster",
+    "bearer.auth.identity.pool.id": "Confluent-Identity-Pool-Id",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegistryLogin:
+    """What a client presents to one registry.
+
+    Attributes:
+        on_request: headers that are sent only once the registry has asked for a login.
+    """
+
+    headers: Headers = field(default=dict, repr=False)
+    on_request: Headers | None = field(default=None, repr=False)
+    tls: ssl.SSLContext | None = None
+
+
+def registry_url(text: str) -> SplitResult:
+    """Parse a registry's URL, whose scheme is http by default. Raises ValueError."""
+    url = urlsplit(text if "://" in text else f"http://{text}")
+    if url.scheme not in ("http", "https") or not url.hostname or url.port == 0:
+        raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
+    return url
+
+
+def registry_login(
+    url: SplitResult, properties: Mapping[str, str], kafka: Credentials | None, brokers: Collection[str]
+) -> RegistryLogin:
+    """Return the login for the registry at `url`, or raise ValueError.
+
+    Args:
+        properties: without the prefix `schema.registry.`. If they have a `url`, they apply only to it.
+        kafka, brokers: the command's Kafka login, and the hosts that it is meant for.
+    """
+    named = [registry_url(one) for one in properties.get("url", "").replace(",", " ").split()]
+    if named and _origin(url) not in map(_origin, named):
+        properties = {}
+    has_tls = url.scheme == "https" and any(key.startswith("ssl.") for key in properties)
+    tls = client_tls(properties.get) if has_tls else None
+    if headers := _configured(properties, kafka):
+        return RegistryLogin(headers=headers, tls=tls)
+    host = _host(url.hostname or "")
+    # Plain HTTP would expose a password that TLS or SCRAM protects on its way to the broker.
+    is_private = url.scheme == "https" or host == "localhost"
+    return RegistryLogin(
+        on_request=_inherited(kafka) if is_private and host in map(_host, brokers) else None, tls=tls
+    )
+
+
+def _host(name: str) -> str:
+    try:
+        return "localhost" if ip_address(name).is_loopback else name
+    except ValueError:
+        return name.lower()
+
+
+def _origin(url: SplitResult) -> tuple[str, str, int]:
+    return url.scheme, _host(url.hostname or ""), url.port or (443 if url.scheme == "https" else 80)
+
+
+def _configured(properties: Mapping[str, str], kafka: Credentials | None) -> Headers | None:
+    def required(key: str) -> str:
+        if not properties.get(key):
+            raise SecurityConfigError(f"the registry's login needs {key}")
+        return properties[key]
+
+    default = "USER_INFO" if properties.get("basic.auth.user.info") else "URL"
+    basic = properties.get(_BASIC_SOURCE) or default
+    bearer = properties.get(_BEARER_SOURCE) or ("STATIC_TOKEN" if properties.get("bearer.auth.token") else "")
+    if basic not in ("URL", "USER_INFO", "SASL_INHERIT"):
+        raise SecurityConfigError(f"{_BASIC_SOURCE} must be URL, USER_INFO or SASL_INHERIT")
+    if basic == "USER_INFO":
+        return basic_login(required("basic.auth.user.info")).copy
+    if basic == "SASL_INHERIT":
+        if kafka is None or not kafka.password:
+            raise SecurityConfigError(f"{_BASIC_SOURCE}=SASL_INHERIT needs a login with PLAIN or SCRAM")
+        return basic_login(f"{kafka.user}:{kafka.password}").copy
+    more = {name: properties[key] for key, name in _BEARER_HEADERS.items() if properties.get(key)}
+    if bearer == "STATIC_TOKEN":
+        return _bearer(required("bearer.auth.token").strip, more)
+    if bearer == "OAUTHBEARER":
+        client = f"{required('bearer.auth.client.id')}:{required('bearer.auth.client.secret')}"
+        url, scope = required(_ISSUER_URL), properties.get("bearer.auth.scope")
+        request = TokenRequest(setting=_ISSUER_URL, url=url, client=client, scope=scope)
+        return _bearer(
+            keeper_of(request, provider_tls(url, properties), frozenset(properties.items())).token, more
+        )
+    if bearer == "SASL_OAUTHBEARER_INHERIT":
+        if kafka is None or kafka.mechanism != OAUTHBEARER:
+            raise SecurityConfigError(f"{_BEARER_SOURCE}={bearer} needs a login with OAUTHBEARER")
+        return _bearer(kafka.token, more)
+    if bearer:
+        raise SecurityConfigError(
+            f"{_BEARER_SOURCE} must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT"
+        )
+    return None
+
+
+def _inherited(kafka: Credentials | None) -> Headers | None:
+    if kafka is not None and kafka.mechanism == OAUTHBEARER:
+        return _bearer(kafka.token, {})
+    if kafka is not None and kafka.password and not kafka.is_delegation_token:
+        return basic_login(f"{kafka.user}:{kafka.password}").copy
+    return None
+
+
+def _bearer(token: Callable[[], str], more: Mapping[str, str]) -> Headers:
+    return lambda: {"Authorization": f"Bearer {token()}", **more}

@@ -1,0 +1,146 @@
+"""Commands take a registry's login from --command-config, and send it only where it belongs."""
+
+import json
+import ssl
+from base64 import b64encode
+
+import pytest
+from click.testing import CliRunner
+
+from barnabas.cli.root import root
+from barnabas.testing import KafkaBroker
+from harness.certificates import Certificates
+from harness.security import client_properties, write_properties
+from tests.security.http_server import serving
+
+BASIC = f"Basic {b64encode(b'ann:hush').decode()}"
+KAFKA = client_properties("ann", "SCRAM-SHA-256", "hush")
+OAUTH = {
+    "security.protocol": "SASL_SSL",
+    "sasl.mechanism": "OAUTHBEARER",
+    "sasl.oauthbearer.token.endpoint.url": "URL/token",
+    "sasl.oauthbearer.client.id": "ann",
+    "sasl.oauthbearer.client.secret": "hush",
+}
+PROVIDER = {"issuer.endpoint.url": "URL/token", "client.id": "ann", "client.secret": "hush"}
+ENVIRONMENT = {
+    "config.providers": "env",
+    "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+}
+
+
+def respond(request):
+    if request.path == "/token":
+        return 200, '{"access_token": "issued"}'
+    if request.headers["Authorization"] or request.path.startswith("/open"):
+        return 200, "[]"
+    return 401, json.dumps({"error_code": 401, "message": "Unauthorized"})
+
+
+def run(server, tmp_path, properties, *arguments, path=""):
+    """Return the result of `schemas list`, and the logins that the registry received."""
+    given = {
+        key: text.replace("//URL", "//127.0.0.1:1").replace("URL/", f"{server.url}/")
+        for key, text in properties.items()
+    }
+    line = ["schemas", "list", "--schema-registry", server.url + path, *arguments]
+    line += ["--command-config", write_properties(tmp_path / "client.properties", given)]
+    result = CliRunner().invoke(root, line, catch_exceptions=False, env={"WORD": "hush"})
+    assert "hush" not in result.output
+    return result, {one.headers["Authorization"] for one in server.requests if one.path != "/token"} - {None}
+
+
+@pytest.mark.parametrize(
+    ("properties", "arguments", "sent"),
+    [
+        ({"basic.auth.credentials.source": "USER_INFO", "basic.auth.user.info": "ann:hush"}, "", BASIC),
+        ({"schema.registry.basic.auth.user.info": "ann:hush", "schema.registry.url": "URL/"}, "", BASIC),
+        (ENVIRONMENT | {"basic.auth.user.info": "ann:${env:WORD}"}, "", BASIC),
+        ({"basic.auth.user.info": "ann:hush", "schema.registry.url": "http://URL"}, "", None),
+        ({"bearer.auth.credentials.source": "STATIC_TOKEN", "bearer.auth.token": "hush"}, "", "Bearer hush"),
+        (
+            {
+                f"bearer.auth.{key}": text
+                for key, text in (PROVIDER | {"credentials.source": "OAUTHBEARER"}).items()
+            },
+            "",
+            "Bearer issued",
+        ),
+        (KAFKA, "", BASIC),
+        (OAUTH, "-b 127.0.0.1:1", "Bearer issued"),
+        (KAFKA, "-b broker.invalid:1", None),
+        (OAUTH, "-b broker.invalid:1", None),
+        (KAFKA | {"basic.auth.credentials.source": "SASL_INHERIT"}, "-b broker.invalid:1", BASIC),
+        (
+            OAUTH | {"bearer.auth.credentials.source": "SASL_OAUTHBEARER_INHERIT"},
+            "-b broker.invalid:1",
+            "Bearer issued",
+        ),
+    ],
+)
+def test_the_login_goes_only_to_the_registry_that_it_is_for(tmp_path, properties, arguments, sent):
+    with serving(respond) as server:
+        result, logins = run(server, tmp_path, properties, *arguments.split())
+    assert (result.exit_code, logins) == ((0, {sent}) if sent else (1, set()))
+    assert "not used" not in result.output
+    assert sent or "--command-config" in result.output
+
+
+def test_a_registry_that_asks_for_no_login_does_not_get_that_of_kafka(tmp_path):
+    with serving(respond) as server:
+        result, logins = run(server, tmp_path, KAFKA, path="/open")
+    assert (result.exit_code, logins) == (0, set())
+
+
+@pytest.mark.parametrize(("scheme", "is_sent"), [("http", False), ("https", True)])
+def test_the_kafka_login_leaves_the_machine_only_over_tls(scheme, is_sent):
+    from barnabas.registry.login import registry_login, registry_url
+    from barnabas.security.sasl.client import Credentials
+
+    kafka = Credentials("PLAIN", "ann", "hush")
+    login = registry_login(registry_url(f"{scheme}://Broker.invalid"), {}, kafka, ["broker.invalid"])
+    assert (login.headers(), login.on_request is not None) == ({}, is_sent)
+
+
+@pytest.mark.parametrize(
+    ("properties", "message"),
+    [
+        ({"basic.auth.credentials.source": "USER_INFO"}, "needs basic.auth.user.info"),
+        ({"basic.auth.credentials.source": "SASL_INHERIT"}, "needs a login with PLAIN or SCRAM"),
+        ({"bearer.auth.credentials.source": "CUSTOM"}, "must be STATIC_TOKEN"),
+        ({"bearer.auth.token": "hush\\nhush"}, "malformed"),
+    ],
+)
+def test_an_unusable_login_is_explained_without_its_secret(tmp_path, properties, message):
+    with serving(respond) as server:
+        assert message in run(server, tmp_path, properties)[0].stderr
+    assert not server.requests
+
+
+def test_a_registry_is_verified_with_its_own_trust_store(tmp_path):
+    certificates, context = Certificates(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificates.keystore)
+    trust = {"schema.registry.ssl.ca.location": str(certificates.truststore)}
+    with serving(respond, context) as server:
+        assert "CERTIFICATE_VERIFY_FAILED" in run(server, tmp_path, KAFKA)[0].stderr
+        assert run(server, tmp_path, KAFKA | trust)[1] == {BASIC}
+
+
+def test_one_file_logs_in_to_a_broker_and_to_its_registry(tmp_path):
+    (tmp_path / "s.avsc").write_text('"int"')
+    with KafkaBroker(schema_registry=True, users={"ann": "hush"}, topics=["t"]) as kafka:
+        (tmp_path / "client").write_text(kafka.login().java_properties)
+        environment = {
+            "BARNABAS_COMMAND_CONFIG": str(tmp_path / "client"),
+            "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
+            "BARNABAS_SCHEMA_REGISTRY": "http://"
+            + kafka.schema_registry_url.split("//")[1].rpartition("@")[2],
+        }
+        for line, printed in (
+            (f"produce t --value-schema {tmp_path}/s.avsc", ""),
+            ("schemas list", "t-value"),
+            ("consume t --from-beginning --max-messages 1", "42"),
+        ):
+            result = CliRunner().invoke(root, line, input="42\n", env=environment, catch_exceptions=False)
+            assert result.exit_code == 0, result.output
+            assert printed in result.stdout
