@@ -20,12 +20,14 @@ import pytest
 
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError
+from barnabas.storage.broker_files import KERBEROS_PAUSE_FILE
 from barnabas.testing.realm import Realm
 from harness import kerberos, toolchain
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, topic_request
 from harness.ports import reserved_port
 from harness.security import write_properties
+from harness.threaded_broker import ThreadedBroker
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
@@ -473,7 +475,7 @@ def test_a_starting_broker_waits_for_a_new_keytab_past_its_timeout_and_can_be_st
             assert gives_the_reason(port)
             if ends_with_signal:
                 broker.stop()
-        assert requests_of(own_realm, "PREAUTH_FAILED") == 2
+        assert requests_of(own_realm, "PREAUTH_FAILED") == 1
         shutil.copy(new, old)
         broker.wait_ready()
 
@@ -532,3 +534,79 @@ def test_a_broker_logs_in_to_its_controller_past_half_a_tickets_life_while_the_k
         stack.callback(own_realm.kdc.set_paused, False)
         time.sleep(max(0, began_s + 0.7 * lifetime_s - time.monotonic()))
         assert broker.ask(topic_request("t", [(1,)])).topics[0].error_code == 0
+
+
+def test_a_ticket_from_kinit_that_expires_is_reported_at_once(own_realm, prefix, tmp_path, monkeypatch):
+    monkeypatch.setenv("KRB5CCNAME", f"FILE:{tmp_path}/tickets")
+    kinit = [prefix / "bin/kinit", "-k", "-t", own_realm.login("alice").keytab, "alice"]
+    subprocess.run([*kinit, "-l", "3s"], check=True)
+    properties = kerberos.client_properties(own_realm, "alice")
+    properties["sasl.jaas.config"] = f"{kerberos.LOGIN_MODULE} required useTicketCache=true;"
+    alice = ClientSecurity.from_lookup(properties.get).credentials
+    assert token(alice)
+
+    def failure():
+        try:
+            next(alice.exchange("localhost"))()
+        except AuthenticationError as error:
+            return str(error)
+
+    assert "has expired; run kinit" in wait_until(failure, "the ticket's end")
+    subprocess.run(kinit, check=True)
+    wait_until(lambda: token(alice), "a new ticket")
+
+
+def test_the_pause_after_a_rejected_key_survives_restarts_of_the_broker(own_realm, tmp_path):
+    old = tmp_path / "old.keytab"
+    new = outdate(own_realm, kerberos.BROKER, old)
+    _, _, broker = cluster_of(BARNABAS, own_realm, tmp_path)
+    broker.properties = {key: text.replace(new, str(old)) for key, text in broker.properties.items()}
+    # Any listener with GSSAPI stands in for the controller, which would need Java.
+    settings = kerberos.listener_settings(own_realm, "SASL_PLAINTEXT") | {
+        "listeners": "SASL_PLAINTEXT://127.0.0.1:0"
+    }
+    with ThreadedBroker(tmp_path / "other", *map("=".join, settings.items())) as other:
+        broker.properties["controller.quorum.voters"] = f"100@localhost:{other.port}"
+        for _ in range(2):
+            broker.launch()
+            try:
+                wait_until(lambda: b"the KDC rejects the key" in broker.current_log(), broker.log_tail)
+            finally:
+                broker.kill()
+    assert requests_of(own_realm, "PREAUTH_FAILED") == 1
+
+
+@pytest.mark.parametrize(
+    "change", ["none", "new keys", "time has passed", "clock set back", "corrupt", "no folder"]
+)
+def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(own_realm, tmp_path, change):
+    from barnabas.security.sasl import gss, tickets
+
+    old, path = tmp_path / "old.keytab", tmp_path / "data" / KERBEROS_PAUSE_FILE
+    new = outdate(own_realm, "alice", old)
+
+    def has_ticket():
+        owner = tickets.TicketOwner("alice", gss.principal_keys("alice", str(old)), None, str(path.parent))
+        with suppress(AuthenticationError):
+            return bool(owner.ticket("kafka", "localhost"))
+        assert "the KDC rejects the key" in owner.problem
+        return False
+
+    assert not has_ticket()
+    ((name, pause),) = json.loads(path.read_text()).items()
+    if change == "new keys":
+        shutil.copy(new, old)
+    elif change == "corrupt":
+        path.write_text(json.dumps({name: pause | {"rejections": "many"}}))
+    elif change == "no folder":
+        shutil.rmtree(path.parent)
+        path.parent.touch()
+    elif change != "none":
+        pause["rejected_s"] += -3601 if change == "time has passed" else 10**8
+        path.write_text(json.dumps({name: pause}))
+    assert has_ticket() == (change == "new keys")
+    is_tried_again = change in ("time has passed", "corrupt", "no folder")
+    assert requests_of(own_realm, "PREAUTH_FAILED") == 1 + is_tried_again
+    assert path.exists() == (change not in ("new keys", "no folder"))
+    if change == "time has passed":
+        assert json.loads(path.read_text())[name]["rejections"] == 2

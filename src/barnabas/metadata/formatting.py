@@ -30,7 +30,7 @@ from barnabas.metadata.snapshots import (
 )
 from barnabas.protocol import messages
 from barnabas.storage.backup_marks import incomplete_reason, is_replaced_folder, read_mark
-from barnabas.storage.broker_files import CLOCK_FILE, PROTECTIONS_FILE
+from barnabas.storage.broker_files import CLOCK_FILE, KERBEROS_PAUSE_FILE, PROTECTIONS_FILE
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.partition_directory import VOLUME_DIRECTORIES
@@ -47,7 +47,14 @@ PLACEHOLDERS: Final = frozenset(
 )
 """What file systems, version control and file managers leave in a folder that its user considers empty."""
 
-_OWN_FILES: Final = (FULL_MARKER, HOLD_FILE, PROTECTIONS_FILE, CLOCK_FILE)
+_OWN_FILES: Final = (
+    FULL_MARKER,
+    HOLD_FILE,
+    PROTECTIONS_FILE,
+    CLOCK_FILE,
+    KERBEROS_PAUSE_FILE,
+    KERBEROS_PAUSE_FILE + ".tmp",
+)
 _IGNORED_FILES: Final = PLACEHOLDERS | {".lock", META_PROPERTIES + ".tmp", *_OWN_FILES}
 
 

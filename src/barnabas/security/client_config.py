@@ -44,12 +44,14 @@ class ClientSecurity:
         get: Lookup,
         options: Mapping[str, str] | None = None,
         choose_key: "ChooseKey | None" = None,
+        log_dir: str | None = None,
     ) -> "ClientSecurity":
         """Read the client's security properties through `get`, or raise SecurityConfigError.
 
         Args:
             options: those of a login module, in place of `sasl.jaas.config`.
             choose_key: returns the key to present, in place of the key store's.
+            log_dir: where a broker notes a rejected Kerberos key for its next startup.
         """
         protocol = SecurityProtocol.__members__.get((get("security.protocol") or "PLAINTEXT").upper())
         if protocol is None:
@@ -80,11 +82,11 @@ class ClientSecurity:
                 "set sasl.mechanism, such as PLAIN or SCRAM-SHA-256; its default, GSSAPI, needs "
                 "sasl.kerberos.service.name, or useKeyTab or useTicketCache in sasl.jaas.config"
             )
-        return cls(tls, _credentials(mechanism, get, options), tuple(unused))
+        return cls(tls, _credentials(mechanism, get, options, log_dir), tuple(unused))
 
 
 def _credentials(
-    mechanism: str, get: Lookup, options: Mapping[str, str]
+    mechanism: str, get: Lookup, options: Mapping[str, str], log_dir: str | None
 ) -> "Credentials":
     from barnabas.security.sasl.client import Credentials  # noqa: PLC0415 - hashlib loads OpenSSL
 
@@ -94,7 +96,7 @@ def _credentials(
     if mechanism == GSSAPI:
         from barnabas.security.kerberos_config import kerberos_client  # noqa: PLC0415 - slow to import
 
-        client = kerberos_client(get, options)
+        client = kerberos_client(get, options, log_dir)
         return Credentials(mechanism, kerberos=client.exchange, problem=client.problem)
     if mechanism == OAUTHBEARER:
         from barnabas.security.oauth_config import oauth_credentials  # noqa: PLC0415 - slow to import

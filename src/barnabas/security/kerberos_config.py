@@ -60,7 +60,9 @@ def keytab_of(options: Mapping[str, str]) -> tuple[str, str] | None:
     return options["principal"], _file(options["keyTab"])
 
 
-def kerberos_client(get: Callable[[str], str | None], options: Mapping[str, str]) -> "KerberosClient":
+def kerberos_client(
+    get: Callable[[str], str | None], options: Mapping[str, str], log_dir: str | None
+) -> "KerberosClient":
     """Return the login for a module's options, or without those for librdkafka's properties."""
     names = {options.get("serviceName"), get(_SERVICE_KEY)} - {None, ""}
     if len(names) > 1:
@@ -77,4 +79,5 @@ def kerberos_client(get: Callable[[str], str | None], options: Mapping[str, str]
     load_library()
     from barnabas.security.sasl.kerberos import KerberosClient  # noqa: PLC0415 - needs an extra
 
-    return KerberosClient(next(iter(names), None) or "kafka", principal, keytab, options.get("ticketCache"))
+    service = next(iter(names), None) or "kafka"
+    return KerberosClient(service, principal, keytab, options.get("ticketCache"), log_dir)

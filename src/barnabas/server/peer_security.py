@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
@@ -96,6 +97,6 @@ def peer_security(
             return ClientSecurity.from_lookup(get, choose_key=choose_key)
         check_mechanism(mechanism_key, own.mechanism)
         options = own.kerberos_options(mechanism_key) if own.mechanism == GSSAPI else own.login_options()
-        return ClientSecurity.from_lookup(get, options, choose_key)
+        return ClientSecurity.from_lookup(get, options, choose_key, os.path.abspath(settings.log_dirs[0]))
     except SecurityConfigError as error:
         raise ConfigError(f"connections to listener {listener}: {error}") from None

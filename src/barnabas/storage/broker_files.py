@@ -7,3 +7,6 @@ PROTECTIONS_FILE: Final = "barnabas-protections"
 
 CLOCK_FILE: Final = "barnabas-clock"
 """In a standalone broker's metadata directory. See `server/downtime.py`."""
+
+KERBEROS_PAUSE_FILE: Final = ".barnabas-kerberos-pause"
+"""In the first log directory, which need not be formatted yet. See `security/rejected_keys.py`."""

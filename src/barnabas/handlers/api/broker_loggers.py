@@ -101,6 +101,7 @@ MODULES: Final = (
     "barnabas.replica.hosted_partitions",
     "barnabas.replica.list_offsets",
     "barnabas.security.java_properties",
+    "barnabas.security.rejected_keys",
     "barnabas.security.sasl.tickets",
     "barnabas.security.token_endpoint",
     "barnabas.security.tokens",

@@ -144,12 +144,19 @@ class KerberosClient:
         SecurityConfigError: the keytab cannot be read.
     """
 
-    def __init__(self, service: str, principal: str | None, keytab: str | None, ccache: str | None) -> None:
+    def __init__(
+        self,
+        service: str,
+        principal: str | None,
+        keytab: str | None,
+        ccache: str | None,
+        log_dir: str | None = None,
+    ) -> None:
         self._service = service
         if keytab is None:
             self._owner = tickets.TicketOwner(principal, None, ccache)
         else:
-            self._owner = tickets.owner_of(principal or gss.first_principal(keytab), keytab)
+            self._owner = tickets.owner_of(principal or gss.first_principal(keytab), keytab, log_dir)
 
     def problem(self) -> str:
         """Return why the KDC refuses the user's key or account, or ""."""

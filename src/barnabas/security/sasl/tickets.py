@@ -12,6 +12,7 @@ import socket
 import threading
 import time
 import weakref
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ from gssapi import raw
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
 from barnabas.security.keytab import PrincipalKeys
 from barnabas.security.krb5_conf import realm_of_host
+from barnabas.security.rejected_keys import RejectedKeys, Rejection
 from barnabas.security.sasl import gss
 from barnabas.system.worker import start_thread
 
@@ -61,6 +63,10 @@ def _ticket(credential: Any, target: Any, asked_s: float, lifetime_s: int) -> Ti
 
 def _if_valid(ticket: Ticket | None) -> Ticket | None:
     return ticket if ticket and time.monotonic() < ticket.expires_s else None
+
+
+def _checksum(keys: bytes) -> int:
+    return zlib.crc32(keys) & 0xFFFFFF
 
 
 def _name_of(target: Any) -> bytes:
@@ -121,10 +127,21 @@ def _hosts_as_in_java(host: str) -> Iterator[str]:
 
 
 class TicketOwner:
-    """Gets and renews the tickets of one user, from its keys or else from a ticket cache. Thread-safe."""
+    """Gets and renews the tickets of one user, from its keys or else from a ticket cache. Thread-safe.
 
-    def __init__(self, principal: str | None, keys: PrincipalKeys | None, ccache: str | None) -> None:
+    Args:
+        log_dir: where the pause after a rejected key is stored for the next process.
+    """
+
+    def __init__(
+        self,
+        principal: str | None,
+        keys: PrincipalKeys | None,
+        ccache: str | None,
+        log_dir: str | None = None,
+    ) -> None:
         self._principal, self._keys, self._ccache = principal, keys, ccache
+        self._stored = RejectedKeys(log_dir, f"{principal} in {keys.source}") if keys and log_dir else None
         self._changed = threading.Condition()
         self._services: dict[tuple[str, str], _Service] = {}
         self._thread: threading.Thread | None = None
@@ -204,8 +221,10 @@ class TicketOwner:
                 tickets.setdefault(_name_of(ticket.target), ticket)
                 if not is_refused and (accepted is None or accepted in tickets):
                     break
+            if not any(map(_if_valid, tickets.values())):
+                raise AuthenticationError(self._expiry())
         except (AuthenticationError, SecurityConfigError) as error:
-            problem = str(error)
+            tickets, problem = {name: one for name, one in tickets.items() if _if_valid(one)}, str(error)
         with self._changed:
             if problem and known.valid_ticket() and problem not in (known.problem, self.problem):
                 _log.warning("cannot renew the Kerberos ticket for %s/%s: %s", service, host, problem)
@@ -249,6 +268,13 @@ class TicketOwner:
         self.problem = self._failure = ""
         self._retry_s, self._backoff_s = 0, _BACKOFF_S_MIN
         self._paused_until_s, self._rejections = 0, 0
+        if self._stored is not None:
+            self._stored.write(None)
+
+    def _expiry(self) -> str:
+        if self._keys is None:
+            return "the ticket in the ticket cache has expired; run kinit"
+        return f"the ticket of {self._principal} has expired"
 
     def _granting_ticket(self) -> Ticket:
         """Return the ticket-granting ticket, and first renew it if that is due."""
@@ -258,13 +284,15 @@ class TicketOwner:
                 found = gss.acquire(
                     {"ccache": self._ccache} if self._ccache else {}, self._principal, "initiate"
                 )
-            return _ticket(found.creds, None, now_s, found.lifetime)
+            if cached := _if_valid(_ticket(found.creds, None, now_s, found.lifetime)):
+                return cached
+            raise AuthenticationError(self._expiry())
         is_due = current is None or now_s >= max(current.renew_s, self._retry_s)
         if is_due and now_s >= self._paused_until_s:
             self._renew(self._keys)
         if current := _if_valid(self._granting):
             return current
-        raise AuthenticationError(self._failure or f"the ticket of {self._principal} has expired")
+        raise AuthenticationError(self._failure or self._expiry())
 
     def _renew(self, keys: PrincipalKeys) -> None:
         """Replace the ticket-granting ticket. After a failure, keep the old one and note the reason."""
@@ -283,6 +311,7 @@ class TicketOwner:
         asked_s = time.monotonic()
         with gss.failing_as(AuthenticationError, f"{self._principal} cannot log in with {keys.source}"):
             self._tried_keys = keys.refresh()
+            self._resume_pause(keys.source)
             try:
                 # With a cache that has a ticket, the library would hide a failure.
                 store = {"client_keytab": keys.name, "ccache": self._unused_cache}
@@ -295,17 +324,42 @@ class TicketOwner:
         self._unused_cache = f"MEMORY:{secrets.token_hex(16)}"
         return _ticket(found.creds, None, asked_s, found.lifetime)
 
+    def _resume_pause(self, keytab: str) -> None:
+        """Take over an earlier process's rejections of these keys. Raise AuthenticationError in its pause."""
+        earlier = self._stored.read() if self._stored and not self._rejections else None
+        if earlier is not None and earlier.keys == _checksum(self._tried_keys):
+            self._rejections = earlier.rejections
+            left_s = self._pause_s() - max(0, time.time() - earlier.rejected_s)
+            if left_s > 0:
+                self._pause(left_s, earlier.reason, keytab)
+                raise AuthenticationError(self.problem)
+
     def _note_problem(self, error: Any, keytab: str) -> None:
         """Report a refusal that an operator must end, and pause if asking again could lock the account."""
-        problem = f"the KDC refuses the account {self._principal} ({gss.reason_of(error)})"
-        if error.min_code in _WRONG_KEY:
-            pause_s = _WRONG_KEY_PAUSE_S * 2**self._rejections
-            self._paused_until_s, self._rejections = time.monotonic() + pause_s, self._rejections + 1
-            problem = (
-                f"the KDC rejects the key of {self._principal} in {keytab} ({gss.reason_of(error)}). "
-                "Replace the keytab. Each attempt can count towards locking the account, so the next one "
-                f"with this key follows after {pause_s / 3600:g} h"
+        reason = gss.reason_of(error)
+        if error.min_code not in _WRONG_KEY:
+            self._report(f"the KDC refuses the account {self._principal} ({reason})")
+            return
+        self._rejections += 1
+        if self._stored is not None:
+            self._stored.write(
+                Rejection(_checksum(self._tried_keys), int(time.time()), self._rejections, reason)
             )
+        self._pause(self._pause_s(), reason, keytab)
+
+    def _pause_s(self) -> int:
+        return _WRONG_KEY_PAUSE_S << (self._rejections - 1)
+
+    def _pause(self, pause_s: float, reason: str, keytab: str) -> None:
+        self._paused_until_s = time.monotonic() + pause_s
+        sooner = f", or after you delete {self._stored.path} and restart" if self._stored else ""
+        self._report(
+            f"the KDC rejects the key of {self._principal} in {keytab} ({reason}). "
+            "Replace the keytab. Each attempt can count towards locking the account, so the next one "
+            f"with this key follows after {pause_s / 3600:.3g} h{sooner}"
+        )
+
+    def _report(self, problem: str) -> None:
         if problem != self.problem:
             _log.error("%s", problem)
         self.problem = problem
@@ -361,7 +415,7 @@ def _serve(reference: Callable[[], TicketOwner | None]) -> None:
 _OWNERS: Final[weakref.WeakValueDictionary[tuple[str, str], TicketOwner]] = weakref.WeakValueDictionary()
 
 
-def owner_of(principal: str, keytab: str) -> TicketOwner:
+def owner_of(principal: str, keytab: str, log_dir: str | None) -> TicketOwner:
     """Return this process's owner of the tickets from a keytab. Raises SecurityConfigError."""
-    owner = TicketOwner(principal, gss.principal_keys(principal, keytab), None)
+    owner = TicketOwner(principal, gss.principal_keys(principal, keytab), None, log_dir)
     return _OWNERS.setdefault((principal, keytab), owner)
