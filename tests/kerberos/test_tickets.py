@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import re
 import shutil
 import socket
 import socketserver
@@ -577,7 +578,7 @@ def test_the_pause_after_a_rejected_key_survives_restarts_of_the_broker(own_real
 
 
 @pytest.mark.parametrize(
-    "change", ["none", "new keys", "time has passed", "clock set back", "corrupt", "no folder"]
+    "change", ["none", "rewritten", "new keys", "time has passed", "clock set back", "corrupt", "no folder"]
 )
 def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(own_realm, tmp_path, change):
     from barnabas.security.sasl import gss, tickets
@@ -601,6 +602,11 @@ def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(o
     elif change == "no folder":
         shutil.rmtree(path.parent)
         path.parent.touch()
+    elif change == "rewritten":
+        realm_and_name = b"BARNABAS.TEST\0\5alice\0\0\0\1"
+        content, count = re.subn(b"(?s)(?<=%b)...." % realm_and_name, b"time", old.read_bytes())
+        assert count
+        old.write_bytes(content)
     elif change != "none":
         pause["rejected_s"] += -3601 if change == "time has passed" else 10**8
         path.write_text(json.dumps({name: pause}))

@@ -8,6 +8,7 @@ configured name, and may try any of them.
 import os
 import struct
 import threading
+import zlib
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -15,6 +16,8 @@ from barnabas.system.memory_file import path_of, unnamed_file
 
 _MAGIC: Final = b"\x05\x02"
 _BYTES_MAX: Final = 16 * 1024 * 1024
+_KEY_POSITION: Final = 8
+"""In an entry's fields: after the name's type and the time of writing."""
 
 Name = Sequence[bytes]
 """A principal's realm, and then its components."""
@@ -59,6 +62,12 @@ def keys_of(content: bytes, principal: Name) -> bytes:
     header = struct.pack(">H", len(principal) - 1)
     header += b"".join(struct.pack(">H", len(part)) + part for part in principal)
     return _MAGIC + b"".join(struct.pack(">i", len(header) + len(one)) + header + one for one in found)
+
+
+def checksum_of(content: bytes) -> int:
+    """Return 24 bits that identify a keytab's keys, even if a script rewrites them before each startup."""
+    keys = sorted(fields[_KEY_POSITION:] for _, fields in _entries(content))
+    return zlib.crc32(b"".join(keys)) & 0xFFFFFF
 
 
 def _read(path: str) -> bytes:

@@ -12,7 +12,6 @@ import socket
 import threading
 import time
 import weakref
-import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,7 +20,7 @@ from typing import Any, Final, NamedTuple
 from gssapi import raw
 
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
-from barnabas.security.keytab import PrincipalKeys
+from barnabas.security.keytab import PrincipalKeys, checksum_of
 from barnabas.security.krb5_conf import realm_of_host
 from barnabas.security.rejected_keys import RejectedKeys, Rejection
 from barnabas.security.sasl import gss
@@ -63,10 +62,6 @@ def _ticket(credential: Any, target: Any, asked_s: float, lifetime_s: int) -> Ti
 
 def _if_valid(ticket: Ticket | None) -> Ticket | None:
     return ticket if ticket and time.monotonic() < ticket.expires_s else None
-
-
-def _checksum(keys: bytes) -> int:
-    return zlib.crc32(keys) & 0xFFFFFF
 
 
 def _name_of(target: Any) -> bytes:
@@ -327,7 +322,7 @@ class TicketOwner:
     def _resume_pause(self, keytab: str) -> None:
         """Take over an earlier process's rejections of these keys. Raise AuthenticationError in its pause."""
         earlier = self._stored.read() if self._stored and not self._rejections else None
-        if earlier is not None and earlier.keys == _checksum(self._tried_keys):
+        if earlier is not None and earlier.keys == checksum_of(self._tried_keys):
             self._rejections = earlier.rejections
             left_s = self._pause_s() - max(0, time.time() - earlier.rejected_s)
             if left_s > 0:
@@ -343,7 +338,7 @@ class TicketOwner:
         self._rejections += 1
         if self._stored is not None:
             self._stored.write(
-                Rejection(_checksum(self._tried_keys), int(time.time()), self._rejections, reason)
+                Rejection(checksum_of(self._tried_keys), int(time.time()), self._rejections, reason)
             )
         self._pause(self._pause_s(), reason, keytab)
 
