@@ -53,7 +53,8 @@ def responding(status, body):
     ],
 )
 def test_the_endpoint_setting_wins_over_the_environment(monkeypatch, scheme, variable):
-    with responding(404, "") as (endpoint, asked), responding(404, "") as (other, diverted):
+    absent = f"<Error><Code>{'BlobNotFound' if scheme == 'az' else 'NoSuchKey'}</Code></Error>"
+    with responding(404, absent) as (endpoint, asked), responding(404, absent) as (other, diverted):
         monkeypatch.setenv(variable, other)
         monkeypatch.setenv("AWS_BUCKET", "other")
         if variable.startswith("AZURITE"):
