@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
@@ -10,7 +11,7 @@ from barnabas.config.definitions import BROKER, ConfigError
 from barnabas.config.listeners import protocol_map
 from barnabas.config.settings import Settings
 from barnabas.net.tls_config import TlsConfig
-from barnabas.security.client_config import ChooseKey, ClientSecurity
+from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import SecurityConfigError
 from barnabas.security.java_properties import check_certificates
 from barnabas.security.sasl.exchange import GSSAPI, check_mechanism
@@ -18,6 +19,7 @@ from barnabas.security.sasl.exchange import GSSAPI, check_mechanism
 if TYPE_CHECKING:
     from barnabas.net.tls_context import ListenerTls
     from barnabas.net.tls_stores import KeyPem
+    from barnabas.security.client_tls import ChooseKey
 
 _log = logging.getLogger(__name__)
 
@@ -95,6 +97,6 @@ def peer_security(
             return ClientSecurity.from_lookup(get, choose_key=choose_key)
         check_mechanism(mechanism_key, own.mechanism)
         options = own.kerberos_options(mechanism_key) if own.mechanism == GSSAPI else own.login_options()
-        return ClientSecurity.from_lookup(get, options, choose_key)
+        return ClientSecurity.from_lookup(get, options, choose_key, os.path.abspath(settings.log_dirs[0]))
     except SecurityConfigError as error:
         raise ConfigError(f"connections to listener {listener}: {error}") from None
