@@ -13,6 +13,9 @@ ROUNDS_MIN = 6
 
 NEITHER_SYNCS = "Neither broker syncs before it responds."
 BOTH_SYNC = "Both brokers sync records before they respond."
+ONLY_BARNABAS_SYNCS = (
+    "Barnabas syncs records and offset commits before it responds, and Apache Kafka does not."
+)
 UNSYNCED = "Barnabas does not sync before it responds."
 """Each section of the benchmarks page has such a label."""
 

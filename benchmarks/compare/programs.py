@@ -70,17 +70,16 @@ def _run_in_own_group(command: list[str]) -> tuple[int | None, str]:
 
 
 PROGRAMS = {
-    "defaults": Program(
-        title="Both brokers at their defaults",
-        module="benchmarks.defaults",
-        syncs="Barnabas syncs records and offset commits before it responds, and Apache Kafka does not.",
+    "pacing": Program(
+        title="Catching up with and without pacing",
+        module="benchmarks.pacing",
+        syncs=NEITHER_SYNCS,
         quick_options="--quick",
         installs=True,
-        method="This is the only table in which the brokers give different guarantees. Neither has a flush"
-        " setting, so only Barnabas's acknowledged records survive a power failure. Its rates therefore"
-        " depend on how fast the disk syncs. Both brokers are started for this table. The clients are those"
-        " of the librdkafka and Java sections, on 12 partitions unless the case says otherwise. In the first"
-        " case, the producer sends a record only after the previous one is acknowledged.",
+        method="The catching-up case of Application traffic is repeated in a network namespace, with each"
+        " congestion control as the system's default. BBR paces sends with kernel timers, also over loopback."
+        " Barnabas gives such connections reno instead, and Apache Kafka does not. The second row shows what"
+        " to expect on a system without pacing, such as one with Linux's default, CUBIC.",
     ),
     "scale": Program(
         title="Scale",
@@ -115,18 +114,6 @@ PROGRAMS = {
         " partitions are idle. Failover is one `kill -9`, timed until every partition has a leader; the"
         " controller's 9-second session timeout is most of it. All processes share the CPUs, which favors the"
         " single-threaded broker.",
-    ),
-    "settings": Program(
-        title="Production settings",
-        module="benchmarks.production_settings",
-        syncs=NEITHER_SYNCS,
-        quick_options="--rounds 1 --warm-up 0",
-        installs=True,
-        method="Each case runs on Barnabas without a setting, and on Barnabas and Apache Kafka with it, in"
-        " nine alternating rounds. Requests are sent and verified as under Application traffic. Kafka first"
-        " warms up for at most 30 seconds. The quotas are byte rates that the client never reaches. The racks"
-        " are those of two brokers with a replica selector. In the last case three brokers replicate with"
-        " `acks=all`, while a partition of another topic gains a replica at 1 MB/s.",
     ),
     "bulk-reads": Program(
         title="The limits of catching up",
@@ -220,7 +207,6 @@ PROGRAMS = {
         module="benchmarks.production_settings",
         syncs=NEITHER_SYNCS,
         installs=True,
-        runs_on_request=True,
         quick_options="--rounds 1 --warm-up 0",
         method="Each setting is compared with a Barnabas that lacks it, and with an Apache Kafka that has it."
         " There are nine alternating rounds of half a second. No client reaches its byte-rate quota. The rows"
@@ -268,6 +254,17 @@ PROGRAMS = {
         " smaller topic shows whether memory grows with the topic. The second table has the CPU time for"
         " finding one header, of the console's process and of `consume`, without the broker's. The third has"
         " the same for one key with the key format `int`.",
+    ),
+    "tools": Program(
+        title="Commands and console at two sizes",
+        module="benchmarks.operator_tools",
+        syncs="Barnabas syncs records before it responds.",
+        quick_options="--quick",
+        method="Each task runs once at a small size, and once at a hundred times that. A command is timed"
+        " from its launch, and its memory is its peak resident size. Growth is the time for each item at"
+        " the large size, divided by that at the small size, which includes starting the command. The dead"
+        " letters have values of 200 bytes, in six partitions. The file has JSON lines of that size, and"
+        " the check refuses its last line, so nothing is sent.",
     ),
     "console": Program(
         title="Web console",

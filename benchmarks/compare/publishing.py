@@ -10,7 +10,16 @@ from benchmarks.compare.programs import PROGRAMS
 from benchmarks.compare.report import AIM, render, section, wrap
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS, lifecycle
-from benchmarks.tables import CONFIDENCE, ROUNDS_MIN, ratio_text, summary, table
+from benchmarks.tables import (
+    BOTH_SYNC,
+    CONFIDENCE,
+    NEITHER_SYNCS,
+    ONLY_BARNABAS_SYNCS,
+    ROUNDS_MIN,
+    ratio_text,
+    summary,
+    table,
+)
 
 
 class Row(NamedTuple):
@@ -20,21 +29,13 @@ class Row(NamedTuple):
 
 
 ROWS = {
-    "Small fetches from 12 partitions, requests/s": Row(
-        "headline", "Fetch, one small batch from each of 12 partitions", "requests_per_s"
+    "Java producer and consumer group, records/s": Row("defaults", "Java, 12 partitions", "records_per_s"),
+    "Java producer and consumer group, both syncing, records/s": Row(
+        "both-sync", "Java, 12 partitions", "records_per_s"
     ),
-    "Catching up, fetches of 2 MB, requests/s": Row(
+    "Catching up over loopback, fetches of 2 MB, requests/s": Row(
         "headline", "Fetch, catching up: 12 partitions of 170 KB", "requests_per_s"
     ),
-    "Catching up under TLS, requests/s": Row(
-        "fetch-path", "TLS, catching up: 12 partitions of 170 KB", "requests_per_s"
-    ),
-    "Java producer and consumer group, records/s": Row("java", "12 partitions", "records_per_s"),
-    "librdkafka producer and consumer group, records/s": Row("librdkafka", "12 partitions", "records_per_s"),
-    "Java, synced before each response (`flush.messages=1`), records/s": Row(
-        "java-synced", "12 partitions", "records_per_s"
-    ),
-    "Java, committing after each poll, records/s": Row("java-commits", "One group", "records_per_s"),
     "Startup, s": Row("lifecycle", lifecycle.CASE, "startup_s"),
     "Idle memory, MB": Row("lifecycle", lifecycle.CASE, "idle_mb"),
 }
@@ -53,7 +54,8 @@ LABELS = {
     "librdkafka": "a librdkafka producer and group on {case}",
     "java": "a Java producer and group on {case}",
     "java-commits": "committing after each poll in Java, {case}",
-    "java-synced": "a synced Java producer and group on {case}",
+    "defaults": "{case}",
+    "both-sync": "synced clients, {case}",
     "share": "a share group with {case}",
     "share-delay": "latency of a share group with {case}",
     "cold-reads": "reading a {case}",
@@ -65,6 +67,8 @@ LABELS = {
     "lifecycle": "a {case}",
 }
 """By workload: how the README names any of its cases, which there has no section heading to explain it."""
+
+WHO_SYNCS = {NEITHER_SYNCS: "Neither", BOTH_SYNC: "Both", ONLY_BARNABAS_SYNCS: OURS}
 
 OTHER_RUN = "This table is from a run of its own"
 
@@ -108,7 +112,9 @@ def publish_tables(results: Results, root: Path) -> None:
 def carried_sections(results: Results, published: str) -> dict[str, str]:
     """Return the published section of each program that this run lacks, with a note on its origin."""
     version = re.search(rf"(?m)^\| {OURS} \| ([^, ]+)", published)
-    note = f"{OTHER_RUN}, with {version[1]}." if version else f"{OTHER_RUN}."
+    hardware = re.search(r"(?m)^\| Hardware \| ([^,|]+),", published)
+    origin = (f", with {version[1]}" if version else "") + (f", on {hardware[1]}" if hardware else "")
+    note = f"{OTHER_RUN}{origin}."
     sections = {}
     for name, program in PROGRAMS.items():
         found = re.search(rf"(?ms)^## {re.escape(program.title)}\n.*?(?=\n\n## )", published)
@@ -147,6 +153,7 @@ def cells(results: Results, label: str, row: Row) -> list[str]:
     where = {"workload": row.workload, "case": row.case}
     return [
         label,
+        WHO_SYNCS[WORKLOADS[row.workload].syncs],
         *(summary(results.rounds(row.metric, server=server, **where)) for server in (OURS, PEER)),
         ratio_text(results.paired_ratio(row.metric, **where)),
     ]
@@ -175,6 +182,11 @@ def readme_section(results: Results) -> str:
         _, worst = found
         rows.append(cells(results, f"Our worst result: {label_of(worst)}", worst))
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
+    if "TCP bbr" in results.about().get("Hardware", ""):
+        notes.append(
+            "The lead in catching up depends on this machine's congestion control, BBR; see"
+            " [the same row without it](docs/benchmarks.md#catching-up-with-and-without-pacing)."
+        )
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
     version = ".".join(results.about().get(PEER, "").split(".")[:2])
@@ -184,12 +196,11 @@ def readme_section(results: Results) -> str:
         "One Barnabas node and one Apache Kafka node were compared in one run. Clients and brokers shared"
         f" the machine's {cores}cores."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
-        + " Neither broker syncs before it responds, except in rows that say synced, where both do."
-        + " Barnabas syncs by default, so its other rates are for `--no-sync`."
+        + " Barnabas syncs by default and Apache Kafka does not, so each row says which of them syncs."
         + " Clients have default settings. The rates are for 12 partitions, after Kafka's JIT compiler had"
         + " warmed up. A ratio is the median over alternating, paired rounds. The parentheses and ± give"
         + f" {CONFIDENCE:.0%} confidence intervals of the medians, or the range for startup and memory, which"
         + f" have fewer than {ROUNDS_MIN} rounds."
     )
-    head = ["Measurement", OURS, f"Apache Kafka {version}", "Ratio"]
+    head = ["Measurement", "Who syncs", OURS, f"Apache Kafka {version}", "Ratio"]
     return "\n\n".join((wrap(introduction), table([head, *rows]), wrap(" ".join(notes))))

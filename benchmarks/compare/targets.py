@@ -37,7 +37,7 @@ class Target:
 TARGETS = {
     **{
         ("headline", case, "requests_per_s"): Target(bound, at_least=True)
-        for case, bound in zip(HEADLINE, (1.5, 1.5, 1.5, 1.5, 3.0, 1.1, 1.5), strict=True)
+        for case, bound in zip(HEADLINE, (1.5, 1.5, 1.5, 1.5, 3.0, 1.3, 1.5), strict=True)
     },
     **{("headline", case, "request_cpu_us"): Target(1.0) for case in HEADLINE},
     **{
@@ -56,7 +56,15 @@ TARGETS = {
     },
     **{
         ("synced", case, "requests_per_s"): Target(bound, at_least=True)
-        for case, bound in zip(synced.SHAPES, (1.3, 6, 2, 2.3, 6, 5), strict=True)
+        for case, bound in zip(synced.SHAPES, (1.5, 9, 2, 2.3, 6, 5), strict=True)
+    },
+    ("synced", synced.COMMITS, "requests_per_s"): Target(2, at_least=True),
+    **{("slow-sync", case, "requests_per_s"): Target(1, at_least=True) for case in synced.SLOW_DISK.cases},
+    **{("both-sync", case, "records_per_s"): Target(2, at_least=True) for case in synced.BOTH.cases},
+    **{
+        ("defaults", f"{client}, {partitions}", "records_per_s"): Target(bound, at_least=True)
+        for client in ("Java", "librdkafka")
+        for partitions, bound in (("1 partition", 1), ("12 partitions", 1), ("100 partitions", 0.75))
     },
     **{
         ("requests", f"Produce, batches of 500, {codec}", "requests_per_s"): Target(1.5, at_least=True)
@@ -83,7 +91,7 @@ TARGETS = {
     },
     **{
         ("compaction", case, "unit_cpu_ms"): Target(bound)
-        for case, bound in zip(compaction.WORKLOAD.cases, (1.2, 1.5, 4.0), strict=True)
+        for case, bound in zip(compaction.WORKLOAD.cases, (1.2, 1.5, 2.0), strict=True)
     },
     ("lifecycle", lifecycle.CASE, "idle_mb"): Target(35, unit=" MB"),
     ("lifecycle", lifecycle.CASE, "startup_s"): Target(0.1),

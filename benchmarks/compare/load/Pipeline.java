@@ -11,13 +11,14 @@ import org.apache.kafka.common.serialization.*;
  * BOOTSTRAP TOPIC PARTITIONS RECORDS_FILE SECONDS [PRODUCER_SETTING VALUE]
  *
  * With the setting committing.groups, that many groups commit after each poll, as Spring's listeners do. A second
- * setting, rate, limits the records per second. With waits, each send waits for its acknowledgement.
+ * setting, rate, limits the records per second. With waits, each send waits for its acknowledgement. With
+ * transaction.records, the producer commits a transaction after so many records.
  */
 public class Pipeline {
     static final int LAG_MAX = 50_000;
     static final byte[] TYPE = "order".getBytes();
     volatile long received, total = Long.MAX_VALUE;
-    int committingGroups, rate;
+    int committingGroups, rate, transactionRecords;
     boolean waits;
 
     public static void main(String[] unused) throws Exception {
@@ -45,11 +46,17 @@ public class Pipeline {
             if (args[i].equals("committing.groups")) committingGroups = Integer.parseInt(args[i + 1]);
             else if (args[i].equals("rate")) rate = Integer.parseInt(args[i + 1]);
             else if (args[i].equals("waits")) waits = Boolean.parseBoolean(args[i + 1]);
+            else if (args[i].equals("transaction.records")) transactionRecords = Integer.parseInt(args[i + 1]);
             else producing.put(args[i], args[i + 1]);
         }
+        if (transactionRecords > 0) producing.put("transactional.id", topic);
         var consumers = new ArrayList<KafkaConsumer<byte[], byte[]>>();
         double seconds;
         try (var producer = new KafkaProducer<>(producing, new ByteArraySerializer(), new ByteArraySerializer())) {
+            if (transactionRecords > 0) {
+                producer.initTransactions();
+                producer.beginTransaction();
+            }
             // The clock starts once a record has come through every partition.
             for (int i = 0; i < partitions; i++) producer.send(new ProducerRecord<>(topic, i, null, TYPE));
             for (int i = 0; i < Math.max(1, committingGroups); i++) {
@@ -70,6 +77,7 @@ public class Pipeline {
             seconds = (System.nanoTime() - start) / 1e9;
             // Completes the parked fetch, which closing the consumer would wait for.
             producer.send(new ProducerRecord<>(topic, TYPE));
+            if (transactionRecords > 0) producer.commitTransaction();
             for (var consumer : consumers) consumer.close();
         }
         System.out.println("{\"records\": " + total + ", \"records_per_s\": " + total / seconds + "}");
@@ -95,6 +103,10 @@ public class Pipeline {
                 if (waits) sending.get();
             } catch (Exception error) {
                 check(error);
+            }
+            if (transactionRecords > 0 && (sent + 1) % transactionRecords == 0) {
+                producer.commitTransaction();
+                producer.beginTransaction();
             }
         }
         total = sent;

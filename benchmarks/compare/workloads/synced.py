@@ -4,16 +4,17 @@ import os
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
 from benchmarks.compare.brokers import Broker
-from benchmarks.compare.comparison import Measure, Workload
-from benchmarks.compare.results import OURS, Figures
+from benchmarks.compare.comparison import Case, Measure, Workload
+from benchmarks.compare.results import OURS, PEER, Figures
 from benchmarks.compare.slow_disk import delayed_syncs
+from benchmarks.compare.topics import broker_config
 from benchmarks.compare.workloads import clients, raw
-from benchmarks.tables import BOTH_SYNC
+from benchmarks.tables import BOTH_SYNC, ONLY_BARNABAS_SYNCS
 from benchmarks.traffic import BenchmarkError, Produce, batch
 
 CONFIGS = {"flush.messages": "1"}
@@ -29,6 +30,20 @@ SHAPES = {
     "12 partitions of 10 records, one producer": Produce(12, 10, connections=1),
     "12 partitions of 10 records, 8 producers": Produce(12, 10, connections=8),
     "100 partitions of one record, 8 producers": Produce(100, 1, connections=8),
+}
+COMMITS = "OffsetCommit, 16 connections of one group"
+TRANSACTIONS = "Java, transactions of 10 records"
+WAITING = partial(clients.pipeline, java=True, setting="linger.ms=0 waits=true")
+CLIENTS: dict[str, Case] = {
+    **{
+        f"{client}, {count} partition{'s' if count > 1 else ''}": partial(
+            clients.pipeline, java=client == "Java", partitions=count
+        )
+        for client in ("Java", "librdkafka")
+        for count in (1, 12, 100)
+    },
+    "Java, committing after each poll": partial(clients.pipeline, java=True, setting="committing.groups=1"),
+    TRANSACTIONS: partial(clients.pipeline, java=True, setting="transaction.records=10"),
 }
 
 
@@ -68,14 +83,14 @@ def beside_limit(shape: Produce, broker: Broker) -> Iterator[Measure]:
 
 
 @contextmanager
-def on_slow_disk(shape: Produce, broker: Broker) -> Iterator[Measure]:
+def on_slow_disk(shape: Produce, delay_ms: int, broker: Broker) -> Iterator[Measure]:
     def measure(seconds: float) -> Figures:
         found = produce(seconds)
-        if found["requests_per_s"] > shape.connections * 1000 / SLOW_SYNC_MS:
+        if found["requests_per_s"] > shape.connections * 1000 / delay_ms:
             raise BenchmarkError("the responses did not wait for delayed syncs")
         return found
 
-    with raw.produce(shape, broker, configs=CONFIGS, sync_delay_ms=SLOW_SYNC_MS) as produce:
+    with raw.produce(shape, broker, configs=CONFIGS, sync_delay_ms=delay_ms) as produce:
         yield measure
 
 
@@ -89,17 +104,29 @@ def lone_producer(setting: str, broker: Broker) -> Iterator[Measure]:
         yield measure
 
 
+@contextmanager
+def syncing(case: Case, broker: Broker) -> Iterator[Measure]:
+    """Run a case while the broker syncs all its topics, also the internal ones."""
+    with broker_config(broker, "log.flush.interval.messages", "1"), case(broker) as measure:
+        yield measure
+
+
+def at_its_default(case: Case, broker: Broker) -> AbstractContextManager[Measure]:
+    return case(broker) if broker.name == PEER else syncing(case, broker)
+
+
 RAW = Workload(
     title="Synced Produce",
     method="Requests are sent and verified as under Application traffic, on a topic with `flush.messages=1`."
     " Each producer is a connection with one request in flight. The Limit column is the rate of a loop"
     " without a broker, run after each of Barnabas's rounds: it appends one request of every connection with"
     " one write to each file, and then syncs the files one after another. A broker that syncs files in"
-    " parallel can exceed it.",
+    " parallel can exceed it. The last case commits offsets instead, with the offsets topic synced.",
     syncs=BOTH_SYNC,
     metrics=raw.METRICS,
     own_metrics={"limit_per_s": "Limit, requests/s", "limit_share": "Barnabas / limit"},
-    cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()},
+    cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()}
+    | {COMMITS: partial(syncing, partial(raw.commit, 1, 1))},
     repeated_cases=(
         "500 records, 4 producers",
         "12 partitions of 10 records, 8 producers",
@@ -110,15 +137,15 @@ RAW = Workload(
 SLOW_DISK = Workload(
     title="Synced Produce on a simulated slow disk",
     method="Synced Produce is repeated while a preloaded library makes each `fsync` and `fdatasync` of both"
-    f" brokers first sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network"
-    " storage. A round fails if responses arrive faster than the sleep allows.",
+    " brokers first sleep for the time that the case names. Concurrent syncs sleep at the same time, as on"
+    " network storage. A round fails if responses arrive faster than the sleep allows.",
     syncs=BOTH_SYNC,
     metrics=raw.METRICS,
     cases={
-        name: partial(on_slow_disk, SHAPES[name])
-        for name in ("One record, 16 producers", "12 partitions of 10 records, 8 producers")
+        f"{name}, {delay_ms} ms": partial(on_slow_disk, SHAPES[name], delay_ms)
+        for delay_ms in (2, 20)
+        for name in ("One record, 16 producers", "12 partitions of 10 records, one producer")
     },
-    repeated_cases=("12 partitions of 10 records, 8 producers",),
     warm_up_s=3,
     round_factor=2,
 )
@@ -135,12 +162,31 @@ LONE_PRODUCER = Workload(
     warm_up_s=5,
     round_factor=2,
 )
-JAVA = Workload(
-    title="Java client, synced",
-    method="A Java producer and consumer group with default settings use a topic with `flush.messages=1`.",
+BOTH = Workload(
+    title="Real clients, both brokers syncing",
+    method="Both brokers get `log.flush.interval.messages=1` as a dynamic config, so that they also sync"
+    " offset commits and transactions. The clients are those of the librdkafka and Java sections, on 12"
+    " partitions unless the case says otherwise.",
     syncs=BOTH_SYNC,
     metrics=clients.METRICS,
-    cases={"12 partitions": partial(clients.pipeline, java=True, configs=CONFIGS)},
-    warm_up_s=10,
+    cases={name: partial(syncing, case) for name, case in CLIENTS.items()},
+    warm_up_s=40,
+    rounds_s=clients.ROUNDS_S,
+)
+DEFAULTS = Workload(
+    title="Both brokers at their defaults",
+    method="This is the only table in which the brokers give different guarantees. Barnabas gets its default"
+    " of `log.flush.interval.messages=1` back as a dynamic config, so only its acknowledged records survive a"
+    " power failure. Its rates therefore depend on how fast the disk syncs. The clients are those of the"
+    " librdkafka and Java sections, on 12 partitions unless the case says otherwise. In the first case, the"
+    " producer sends a record only after the previous one is acknowledged.",
+    syncs=ONLY_BARNABAS_SYNCS,
+    metrics=clients.METRICS,
+    cases={
+        name: partial(at_its_default, case)
+        for name, case in ({"Java, waiting for each record, linger.ms=0": WAITING} | CLIENTS).items()
+    },
+    repeated_cases=(TRANSACTIONS,),
+    warm_up_s=50,
     rounds_s=clients.ROUNDS_S,
 )

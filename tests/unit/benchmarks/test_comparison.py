@@ -22,7 +22,7 @@ from benchmarks.micro import hot_path
 from benchmarks.tables import interval, paired_ratio
 from benchmarks.traffic import HEADLINE, BenchmarkError, Fetch
 
-ON_REQUEST = {"scale", "links", "test-libraries", "production-settings"}
+ON_REQUEST = {"scale", "links", "test-libraries"}
 
 
 def compare(folder, rates, warm_up=0):
@@ -100,27 +100,28 @@ def test_the_readme_gets_warm_rows_with_spreads_intervals_and_the_worst_loss(tmp
         ("synced", "One record, one producer"): (10, 900, 2000),
         ("synced", "One record, 16 producers"): (500,) * 3,
         ("synced", "500 records, 4 producers"): (800,) * 3,
-        ("java", "12 partitions"): (2000,) * 3,
-        ("librdkafka", "12 partitions"): (100, 3000, 9000),
+        ("defaults", "Java, 12 partitions"): (2000,) * 3,
+        ("both-sync", "Java, 12 partitions"): (100, 3000, 9000),
     }
     for (name, case), rounds in rates.items():
         for ours in rounds:
             for server, rate in ((OURS, ours), (PEER, 1000)):
                 figures = {"requests_per_s": rate, "records_per_s": rate}
                 results.add(workload=name, case=case, server=server, figures=figures)
-    results.add(workload="java", case="12 partitions", server=PEER, flat=False, warm_up=[0.5])
+    results.add(workload="defaults", case="Java, 12 partitions", server=PEER, flat=False, warm_up=[0.5])
     results.add(workload="links", output="\n".join(f"| {case} | 7 s | never | 9 s |" for case in links.CASES))
     publish(results, tmp_path)
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
-    assert "| Java producer and consumer group" not in after
-    assert "consumer group, records/s | 3,000 ±148% | 1,000 ±0% | 3.00 (0.10 to 9.00) |" in after
+    assert "| Java producer and consumer group, records/s" not in after
+    assert "both syncing, records/s | Both | 3,000 ±148% | 1,000 ±0% | 3.00 (0.10 to 9.00) |" in after
     assert "| 7 s | never |" not in after
+    assert len(ROWS) + 1 <= 6
     worst = "Our worst result: synced Produce of one record, 16 producers, requests/s"
-    assert f"| {worst} | 500 ±0% | 1,000 ±0% | 0.50 |" in after
+    assert f"| {worst} | Both | 500 ±0% | 1,000 ±0% | 0.50 |" in after
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
     page, report = (tmp_path / "docs" / "benchmarks.md").read_text(), render(results)
-    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | ≥ 6: **missed** | 3 |\n" in report
+    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | ≥ 9: **missed** | 3 |\n" in report
     assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | 3 |\n" in page
     assert "Target" not in page
     assert page.count("\n|") == report.count("\n|")
@@ -267,13 +268,13 @@ def test_publishing_one_table_leaves_the_others_as_they_are(tmp_path, results):
     (page := tmp_path / "docs" / "benchmarks.md").write_text(before)
     results.add(about=dict.fromkeys(("Command", "Barnabas", "Hardware", "Date", "Other CPU use"), "x"))
     for rate in ("old", "new"):
-        results.remove(["defaults"])
-        results.add(workload="defaults", output=f"| Case | Rate |\n| --- | --- |\n| Java | {rate} |")
+        results.remove(["pacing"])
+        results.add(workload="pacing", output=f"| Case | Rate |\n| --- | --- |\n| Java | {rate} |")
         publish_tables(results, tmp_path)
-        added = re.search(r"(?s)## Both brokers at their defaults\n.*?(?=## Scrub)", page.read_text())[0]
+        added = re.search(r"(?s)## Catching up with and without pacing\n.*?(?=## Scrub)", page.read_text())[0]
         assert f"| Java | {rate} |\n\n{OTHER_RUN}" in added
         assert page.read_text().replace(added, "") == before
-    results.add(workload="defaults", case="all", server="Barnabas", failed="exit status 1")
+    results.add(workload="pacing", case="all", server="Barnabas", failed="exit status 1")
     with pytest.raises(SystemExit, match="nothing is published"):
         publish_tables(results, tmp_path)
 
