@@ -28,6 +28,14 @@ with KafkaBroker(topics="a") as kafka:
     assert len(kafka.wait_for_records("a")) == 1
 """
 
+LOGS_IN_WITH_LIBRDKAFKA = """
+from confluent_kafka import Producer
+with KafkaBroker(oauth=True, topics="a") as kafka:
+    producer = Producer(kafka.confluent_config)
+    assert list(producer.list_topics(timeout=20).topics) == ["a"]
+    del producer
+"""
+
 UNUSUAL_STATE = """
 import os, select, signal, socket, tempfile
 
@@ -90,7 +98,7 @@ def test_a_fork_server_that_cannot_start_reports_why(monkeypatch):
 )
 def test_brokers_start_after_monkey_patching(packages, patch):
     path = str(toolchain.installed_python(*packages))
-    run_python(patch + USES_A_BROKER, PYTHONPATH=path, PYTHONWARNINGS="ignore")
+    run_python(patch + USES_A_BROKER + LOGS_IN_WITH_LIBRDKAFKA, PYTHONPATH=path, PYTHONWARNINGS="ignore")
 
 
 FORKING = """

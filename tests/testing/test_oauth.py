@@ -1,14 +1,17 @@
 """`oauth=True` gives a test an identity provider, and clients that can log in."""
 
 import asyncio
+import ctypes
 import json
 import multiprocessing
 import os
 import random
+import shlex
 import socket
 import subprocess
 import sys
 import time
+import warnings
 from base64 import b64encode
 from contextlib import closing, suppress
 from http.client import HTTPConnection
@@ -180,10 +183,65 @@ def test_the_endpoint_grants_only_client_credentials(kafka, body, basic, status,
     assert (found[0], found[1].get("error")) == (status, error)
 
 
+def test_a_token_request_may_be_chunked_or_wait_for_the_go_ahead(kafka):
+    pieces = [GRANT.encode(), b"&client_id=shop", b"&client_secret=test-secret"]
+    assert ask(kafka.oauth.token_url, iter(pieces))[0] == 200
+    assert ask(kafka.oauth.token_url, iter([*pieces, b"&scope=" + b"x" * 70_000]))[0] == 400
+    body = b"".join(pieces)
+    with socket.create_connection(("127.0.0.1", urlsplit(kafka.oauth.token_url).port), 60) as peer:
+        head = (
+            f"POST /token HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: {len(body)}\r\n\r\n"
+        )
+        peer.sendall(head.encode())
+        assert peer.recv(1000).startswith(b"HTTP/1.1 100 ")
+        peer.sendall(body)
+        assert peer.recv(1000).startswith(b"HTTP/1.1 200 ")
+
+
+@pytest.mark.parametrize("name", ["openid-configuration", "oauth-authorization-server"])
+def test_a_client_finds_the_endpoint_and_the_keys_by_the_issuers_url(kafka, name):
+    status, found = ask(f"{kafka.oauth.issuer}/.well-known/{name}")
+    assert (status, found.get("issuer")) == (200, kafka.oauth.issuer)
+    assert (found["token_endpoint"], found["jwks_uri"]) == (kafka.oauth.token_url, kafka.oauth.jwks_url)
+
+
+def test_the_report_names_a_client_with_a_wrong_secret_but_not_the_secret(kafka):
+    for _ in range(2):
+        assert ask(kafka.oauth.token_url, f"{GRANT}&client_id=shop&client_secret=guess")[0] == 401
+    with kafka.oauth.stop():
+        report = kafka.report()
+    assert "Recent errors:\n  the token endpoint refused a request: wrong secret for 'shop' (2x)\n" in report
+    assert "guess" not in report
+    kafka.clear_report()
+    assert "Recent errors: none" in kafka.report()
+
+
+def test_the_endpoint_responds_while_no_thread_of_the_test_can_run(kafka):
+    """As under gevent, where a call into librdkafka blocks them all."""
+    script = (
+        "import sys; from urllib.request import *; build_opener(ProxyHandler({})).open(sys.argv[1], None, 5)"
+    )
+    holding_the_gil = ctypes.PyDLL(None).system
+    assert holding_the_gil(shlex.join([sys.executable, "-c", script, kafka.oauth.jwks_url]).encode()) == 0
+
+
+def test_tokens_are_signed_without_a_warning(kafka):
+    with warnings.catch_warnings(action="error"):
+        assert visible_with(kafka, kafka.oauth.token("alice")) == ["hers"]
+
+
+def test_recover_replaces_an_endpoint_whose_process_has_died(kafka):
+    endpoint = psutil.Process(kafka.oauth._process.pid)
+    endpoint.kill()
+    endpoint.wait(60)
+    kafka.recover()
+    assert ask(kafka.oauth.jwks_url)[0] == 200
+
+
 def test_damaged_requests_and_a_silent_peer_harm_nobody(kafka, capfd):
     address = "127.0.0.1", urlsplit(kafka.oauth.token_url).port
     request = (
-        f"POST /token HTTP/1.1\r\nAuthorization: Basic dGVzdDp0ZXN0LXNlY3JldA==\r\n"
+        f"POST /token HTTP/1.1\r\nHost: a\r\nAuthorization: Basic dGVzdDp0ZXN0LXNlY3JldA==\r\n"
         f"Content-Length: {len(GRANT)}\r\n\r\n{GRANT}"
     ).encode()
     chance = random.Random(1)
@@ -197,19 +255,20 @@ def test_damaged_requests_and_a_silent_peer_harm_nobody(kafka, capfd):
                 peer.makefile("rb").read()
         assert ask(kafka.oauth.token_url, "", **{"Content-Length": str(2**40)})[0] == 400
         assert sorted(kafka_python(kafka)) == ["hers", "other"]
-    assert "Traceback" not in capfd.readouterr().err
+    assert "Traceback" not in capfd.readouterr().err + kafka.oauth._log_path.read_text()
 
 
 def test_the_endpoint_is_on_loopback_and_ends_with_its_broker():
-    def listening():
-        return {one.laddr for one in psutil.Process().net_connections() if one.status == "LISTEN"}
+    def listening(process):
+        return {one.laddr for one in process.net_connections() if one.status == "LISTEN"}
 
-    before = listening()
+    before = listening(psutil.Process())
     with KafkaBroker(oauth=True) as kafka:
         provider = kafka.oauth
-        assert listening() - before == {("127.0.0.1", urlsplit(provider.token_url).port)}
+        endpoint = psutil.Process(provider._process.pid)
+        assert listening(endpoint) == {("127.0.0.1", urlsplit(provider.token_url).port)}
     provider.start()
-    assert listening() == before
+    assert (endpoint.is_running(), provider._process, listening(psutil.Process())) == (False, None, before)
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

@@ -1,37 +1,32 @@
 """An OAuth identity provider for a test broker: a signing key, and a token endpoint for client credentials.
 
-The endpoint runs on threads of the test's process. The broker reads the key set from a file, so it goes on
-checking tokens while the endpoint is down, as it would with keys that it has already downloaded.
+This is the part in the test's process, which starts and stops `token_endpoint`. The broker reads the key set
+from a file, so it goes on checking tokens while the endpoint is down, as it would with keys that it has
+already downloaded.
 """
 
 from __future__ import annotations
 
-import json
-import math
+import os
 import secrets
 import threading
-import weakref
-from base64 import b64decode
-from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager, ExitStack
-from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, ExitStack, suppress
+from dataclasses import asdict
 from pathlib import Path
-from socketserver import ThreadingTCPServer
-from typing import Any, Final
-from urllib.parse import parse_qsl, unquote_plus
+from typing import Final
 
 from barnabas.system.extras import install_hint
-from barnabas.system.processes import after_fork
-from barnabas.system.sockets import own_address
 from barnabas.testing import arguments
 from barnabas.testing.node_settings import HOST, USERNAME, check_oauth_user, config_texts
+from barnabas.testing.processes import NodeProcess, StartupError
+from barnabas.testing.token_signer import TokenSigner
 
 _LIFETIME_S: Final = 3600
 _LIFETIME_S_MAX: Final = 10 * 365 * 86_400
-_BODY_BYTES_MAX: Final = 65_536
-_CONNECTIONS_MAX: Final = 200
-"""Each has a thread, until its one request is answered or it has been silent for the handler's timeout."""
+_REPORTED_LINES_MAX: Final = 5
+"""Leaves room for the broker's own errors in the report."""
 
 
 def _lifetime(given: object, shortest_s: int) -> float:
@@ -48,37 +43,39 @@ class IdentityProvider:
     """
 
     def __init__(
-        self, directory: Path, port: int, secret_of: Callable[[str], str], config: Mapping[str, object]
+        self, directory: Path, port: int, passwords: Mapping[str, str], config: Mapping[str, object]
     ) -> None:
+        self._port, self._passwords = port, passwords
+        texts = {key.rpartition("sasl.oauthbearer.")[2]: text for key, text in config_texts(config).items()}
+        self._key_file, self._log_path = directory / "jwks.json", directory / "token-endpoint.log"
+        self._signer = TokenSigner(
+            issuer=texts.get("expected.issuer") or f"http://{HOST}:{port}",
+            audience=texts.get("expected.audience", "").partition(",")[0].strip() or "kafka",
+            user_claim=texts.get("sub.claim.name", "sub"),
+            key_id=secrets.token_hex(8),
+            private_number=1 + secrets.randbits(255),
+            key_file=str(self._key_file),
+        )
         try:
-            from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415 - needs an extra
-            from jwt.algorithms import ECAlgorithm  # noqa: PLC0415
+            self._signer.write_key_set()
         except ImportError:
             raise ImportError(f"oauth needs {install_hint('oauth')}") from None
-        self._port, self._secret_of = port, secret_of
-        self._config = {
-            key.rpartition("sasl.oauthbearer.")[2]: text for key, text in config_texts(config).items()
-        }
-        self._key, self._key_id = ec.generate_private_key(ec.SECP256R1()), secrets.token_hex(8)
-        public = json.loads(ECAlgorithm.to_jwk(self._key.public_key()))
-        self._key_set = {"keys": [public | {"kid": self._key_id, "alg": "ES256", "use": "sig"}]}
-        self._key_file = directory / "jwks.json"
-        self._key_file.write_text(json.dumps(self._key_set), "utf-8")
         self._lifetime_s: float = _LIFETIME_S
         self._lock = threading.Lock()
-        self._server: _Server | None = None
+        self._process: NodeProcess | None = None
+        self._owner = os.getpid()  # a forked child leaves the endpoint alone
         self._is_closed = False
-        _PROVIDERS.add(self)
+        self._reported_log_start = 0
 
     @property
     def issuer(self) -> str:
-        """The `iss` claim of the tokens."""
-        return self._config.get("expected.issuer") or f"http://{HOST}:{self._port}"
+        """The `iss` claim of the tokens. By default it is a URL with a discovery document."""
+        return self._signer.issuer
 
     @property
     def audience(self) -> str:
         """The `aud` claim of the tokens."""
-        return self._config.get("expected.audience", "").partition(",")[0].strip() or "kafka"
+        return self._signer.audience
 
     @property
     def token_url(self) -> str:
@@ -99,11 +96,16 @@ class IdentityProvider:
         check_oauth_user(arguments.text("user", user))
         if not self._key_file.exists():
             raise RuntimeError("the broker of this identity provider is closed")
-        return self._sign(user, self._lifetime_s if lifetime is None else _lifetime(lifetime, 0))
+        return self._signer.sign(user, self._lifetime_s if lifetime is None else _lifetime(lifetime, 0))
 
     def set_token_lifetime(self, lifetime: float) -> None:
         """Have later tokens last this many seconds, instead of an hour."""
         self._lifetime_s = _lifetime(lifetime, 1)
+        if self._owner == os.getpid():
+            with self._lock, suppress(ConnectionError, StartupError):  # `start` replaces a dead process
+                if self._process is not None:
+                    self._process.send(self._lifetime_s)
+                    self._process.receive()
 
     def stop(self) -> AbstractContextManager[object]:
         """Have the endpoint refuse connections until `start`, or until the end of a `with` block.
@@ -111,25 +113,43 @@ class IdentityProvider:
         Tokens that clients already have stay valid.
         """
         stopped = ExitStack()
-        with self._lock:
-            if self._server is not None:
-                self._server.shutdown()
-                self._server.server_close()
-                self._server = None
-                stopped.callback(self.start)
+        if self._owner == os.getpid():
+            with self._lock:
+                if self._process is not None:
+                    self._process.end(cleanly=False)
+                    self._process = None
+                    stopped.callback(self.start)
         return stopped
 
     def start(self) -> None:
         """Have the endpoint serve again, at the same URL."""
+        if self._owner != os.getpid():
+            return
         with self._lock:
-            if self._server is None and not self._is_closed:
-                self._server = _Server(self)
-                serve = self._server.serve_forever
-                threading.Thread(target=serve, args=[0.05], name="barnabas-oauth", daemon=True).start()
+            if self._is_closed or (self._process is not None and self._process.is_alive):
+                return
+            if self._process is not None:
+                self._process.end(cleanly=False)
+            endpoint = {
+                "port": self._port,
+                "signer": asdict(self._signer),
+                "passwords": self._passwords,
+                "lifetime_s": self._lifetime_s,
+            }
+            self._process = NodeProcess({"token_endpoint": endpoint, "log": str(self._log_path)})
+            self._process.receive()
 
     def _recover(self) -> None:
-        self._lifetime_s = _LIFETIME_S
+        self.set_token_lifetime(_LIFETIME_S)
         self.start()
+
+    def _error_lines(self) -> list[str]:
+        log = self._log_path.read_bytes()[self._reported_log_start :].decode(errors="replace")
+        counts = Counter(reversed(log.splitlines()))
+        return [f"{line} ({count}x)" for line, count in counts.items()][:_REPORTED_LINES_MAX]
+
+    def _clear_report(self) -> None:
+        self._reported_log_start = self._log_path.stat().st_size
 
     def _close(self) -> None:
         self._is_closed = True
@@ -142,122 +162,3 @@ class IdentityProvider:
             "sasl.oauthbearer.expected.audience": self.audience,
             "sasl.oauthbearer.clock.skew.seconds": 0,  # so that a test need not wait 30 s for an expiry
         }
-
-    def _sign(self, user: str, lifetime_s: float, scope: str = "") -> str:
-        import jwt  # noqa: PLC0415 - needs an extra
-
-        # The test may have frozen its own clock, but the broker and librdkafka go by the system's.
-        self._key_file.touch()
-        now_s = self._key_file.stat().st_mtime
-        claims = {
-            "iss": self.issuer,
-            "aud": self.audience,
-            "sub": user,
-            self._config.get("sub.claim.name", "sub"): user,
-            "iat": int(now_s) - 1,
-            "exp": math.ceil(now_s + lifetime_s) if lifetime_s else int(now_s),
-        }
-        if scope:
-            claims["scope"] = scope
-        return jwt.encode(claims, self._key, "ES256", {"kid": self._key_id})
-
-    def _grant(self, authorization: str, form: dict[str, str]) -> tuple[HTTPStatus, dict[str, Any]]:
-        """Return the response to a token request, as in RFC 6749, section 4.4."""
-        scheme, _, encoded = authorization.partition(" ")
-        pairs = [(form.get("client_id", ""), form.get("client_secret", ""))]
-        if scheme.lower() == "basic":
-            name, _, secret = b64decode(encoded).decode().partition(":")
-            # The RFC asks for URL encoding, which Java's client and librdkafka omit.
-            pairs = [(unquote_plus(name), unquote_plus(secret)), (name, secret)]
-        if form.get("grant_type") != "client_credentials":
-            return HTTPStatus.BAD_REQUEST, {"error": "unsupported_grant_type"}
-        for name, secret in pairs:
-            if name and secret == self._secret_of(name):
-                check_oauth_user(name)
-                lifetime_s = self._lifetime_s
-                token = self._sign(name, lifetime_s, form.get("scope", "").strip())
-                return HTTPStatus.OK, {
-                    "access_token": token,
-                    "token_type": "Bearer",
-                    "expires_in": int(lifetime_s),
-                }
-        return HTTPStatus.UNAUTHORIZED, {"error": "invalid_client"}
-
-
-_PROVIDERS: Final[weakref.WeakSet[IdentityProvider]] = weakref.WeakSet()
-
-
-def _disown() -> None:
-    """In a forked child, close the inherited sockets, which would keep a stopped endpoint listening."""
-    for provider in _PROVIDERS:
-        if provider._server is not None:
-            provider._server.socket.close()
-        provider._lock, provider._server, provider._is_closed = threading.Lock(), None, True
-
-
-after_fork(_disown)
-
-
-class _Server(ThreadingTCPServer):
-    daemon_threads = True
-    request_queue_size = _CONNECTIONS_MAX
-
-    def __init__(self, provider: IdentityProvider) -> None:
-        self.provider = provider
-        self._open: set[object] = set()
-        super().__init__((HOST, provider._port), _Handler)
-
-    def server_bind(self) -> None:
-        own_address(self.socket)
-        super().server_bind()
-
-    def verify_request(self, request: Any, _address: Any) -> bool:
-        self._open.add(request)
-        return len(self._open) <= _CONNECTIONS_MAX
-
-    def close_request(self, request: Any) -> None:
-        self._open.discard(request)
-        super().close_request(request)
-
-
-class _Handler(BaseHTTPRequestHandler):
-    server: _Server
-    timeout = 10
-
-    def handle(self) -> None:
-        try:
-            super().handle()
-        except OSError:  # the client has left, or the broker has closed
-            self.close_connection = True
-
-    def do_GET(self) -> None:
-        if self.path == "/jwks":
-            self._respond(HTTPStatus.OK, self.server.provider._key_set)
-        else:
-            self._respond(HTTPStatus.NOT_FOUND, {"error": "use POST /token or GET /jwks"})
-
-    def do_POST(self) -> None:
-        try:
-            size_bytes = int(self.headers.get("Content-Length", ""))
-            if not 0 <= size_bytes <= _BODY_BYTES_MAX:
-                raise ValueError(f"the body must have at most {_BODY_BYTES_MAX} bytes")
-            form = dict(parse_qsl(self.rfile.read(size_bytes).decode()))
-            if self.path.partition("?")[0] == "/token":
-                self._respond(*self.server.provider._grant(self.headers.get("Authorization", ""), form))
-            else:
-                self._respond(HTTPStatus.NOT_FOUND, {"error": "use POST /token or GET /jwks"})
-        except ValueError as error:
-            problem = {"error": "invalid_request", "error_description": str(error)[:200]}
-            self._respond(HTTPStatus.BAD_REQUEST, problem)
-
-    def _respond(self, status: HTTPStatus, content: object) -> None:
-        body = json.dumps(content).encode()
-        self.send_response_only(status)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.send_header("Cache-Control", "no-store")
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: Any, **__: Any) -> None:
-        """Print nothing into the test's output."""

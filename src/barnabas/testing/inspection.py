@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
@@ -348,7 +348,12 @@ def _rule_lines(node: Node) -> Iterator[str]:
         yield f"{describe_rule(rule)}: {rule['hits']} hit(s), ended"
 
 
-def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Used | None = None) -> str:
+def report(
+    nodes: Sequence[Node],
+    connect: Callable[[], Cluster],
+    by_helpers: Used | None = None,
+    token_errors: Sequence[str] = (),
+) -> str:
     """Return a failed test's report: topics, groups, recent errors, faults, last fetches, and the cases in
     which the broker was more lenient than Apache Kafka.
 
@@ -364,9 +369,12 @@ def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Us
     sections["Stuck groups"] = _finding_lines(nodes, connect, used, verdicts)
     if logins := dict.fromkeys(line for recent in traffic.values() for line in recent.get("logins", ())):
         sections["Logins"] = reversed(logins)
+    if token_errors:
+        sections["Recent errors"] = iter(token_errors)
     for node, recent in traffic.items():
         suffix = f" on broker {node.node_id}" if len(nodes) > 1 else ""
-        sections[f"Recent errors{suffix}"] = _error_lines(node, recent["errors"])
+        title = f"Recent errors{suffix}"
+        sections[title] = chain(sections.get(title, ()), _error_lines(node, recent["errors"]))
         sections[f"Faults{suffix}"] = _rule_lines(node)
         sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used, verdicts)
     if met := dict.fromkeys(line for recent in traffic.values() for line in recent.get("leniencies", ())):

@@ -286,13 +286,10 @@ class KafkaBase:
             from barnabas.testing.identity_provider import IdentityProvider  # noqa: PLC0415 - slow to import
 
             provider = self._security.provider = IdentityProvider(
-                root, claim_port(cleanup), self._secret_of, self._config
+                root, claim_port(cleanup), self._passwords, self._config
             )
-            provider.start()
             cleanup.callback(provider._close)
-
-    def _secret_of(self, user: str) -> str:
-        return self._passwords.get(user, PASSWORD)
+            provider.start()
 
     def _apply_seed(self) -> None:
         enabled = str(self._config.get("sasl.enabled.mechanisms", ""))
@@ -497,7 +494,7 @@ class KafkaBase:
         """
         if self._security.oauth:
             check_oauth_user(arguments.text("user", user))
-            return Login(self.bootstrap_servers, self._security, user, self._secret_of(user))
+            return Login(self.bootstrap_servers, self._security, user, self._passwords.get(user, PASSWORD))
         if self._security.kerberos:
             login = Login(self.bootstrap_servers, self._security, arguments.text("user", user), "")
             login.kerberos  # noqa: B018 - creates the user, or raises
@@ -946,7 +943,8 @@ class KafkaBase:
 
     def report(self) -> str:
         """Describe topics, group lag, fault rules, recent errors and the latest fetches."""
-        text = inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
+        refusals = self._security.provider._error_lines() if self._security.provider else []
+        text = inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used, refusals)
         text = "\n".join([text, *self.hooks.service_reports()])
         if self.hooks.on_report:
             self.hooks.on_report(text)
@@ -961,6 +959,8 @@ class KafkaBase:
         self._used.clear()
         if self._security.realm is not None:
             self._security.realm.delete_tickets()
+        if self._security.provider is not None:
+            self._security.provider._clear_report()
         for node in self.brokers:
             node._clear_report()
 

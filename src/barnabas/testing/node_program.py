@@ -106,6 +106,11 @@ def run(channel: socket.socket) -> None:
     if program := order.get("program"):  # a KDC; the open channel shows that it is alive
         channel.set_inheritable(True)
         os.execve(program[0], program, order["environ"])
+    if endpoint := order.get("token_endpoint"):
+        from barnabas.testing import token_endpoint  # noqa: PLC0415 - slow to import
+
+        token_endpoint.serve(endpoint, reader, send)
+        return
     os.chdir(order["cwd"])
     os.environ.clear()
     os.environ.update(order["environ"])

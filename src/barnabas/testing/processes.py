@@ -177,7 +177,7 @@ def shutdown() -> None:
 
 
 class NodeProcess:
-    """A forked broker or controller."""
+    """A forked broker, controller, KDC or token endpoint."""
 
     def __init__(self, order: Mapping[str, object]) -> None:
         self._channel, theirs = _socket_pair()
@@ -198,9 +198,13 @@ class NodeProcess:
     def send(self, message: object) -> None:
         self._channel.sendall(json.dumps(message).encode() + b"\n", NO_SIGPIPE)
 
+    def receive(self) -> Any:
+        """Return the response to the last message, or raise StartupError."""
+        return _receive(self._channel)
+
     def wait_until_started(self) -> dict[str, str]:
         """Wait for startup; return each ignored setting with the reason, or raise StartupError."""
-        return dict(_receive(self._channel)["ignored"])
+        return dict(self.receive()["ignored"])
 
     def set_paused(self, is_paused: bool) -> None:
         if self.is_alive and is_paused != self._is_paused:  # or the pid may be another process's
