@@ -164,8 +164,9 @@ def test_an_application_can_check_a_token_with_the_key_set(kafka):
     form = f"{GRANT}&client_id=shop&client_secret=test-secret&scope=read+write"
     token = ask(kafka.oauth.token_url, form)[1]["access_token"]
     (key,) = jwt.PyJWKSet.from_dict(ask(kafka.oauth.jwks_url)[1]).keys
-    claims = jwt.decode(token, key.key, ["ES256"], audience=kafka.oauth.audience, issuer=kafka.oauth.issuer)
+    claims = jwt.decode(token, key, ["ES256"], audience=kafka.oauth.audience, issuer=kafka.oauth.issuer)
     assert (claims["sub"], claims["scope"]) == ("shop", "read write")
+    assert not hasattr(key.key, "sign")
 
 
 @pytest.mark.parametrize(

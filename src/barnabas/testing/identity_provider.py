@@ -8,7 +8,6 @@ already downloaded.
 from __future__ import annotations
 
 import os
-import secrets
 import threading
 from collections import Counter
 from collections.abc import Mapping
@@ -21,7 +20,7 @@ from barnabas.system.extras import install_hint
 from barnabas.testing import arguments
 from barnabas.testing.node_settings import HOST, USERNAME, check_oauth_user, config_texts
 from barnabas.testing.processes import NodeProcess, StartupError
-from barnabas.testing.token_signer import TokenSigner
+from barnabas.testing.token_signer import TokenSigner, new_key
 
 _LIFETIME_S: Final = 3600
 _LIFETIME_S_MAX: Final = 10 * 365 * 86_400
@@ -45,21 +44,21 @@ class IdentityProvider:
     def __init__(
         self, directory: Path, port: int, passwords: Mapping[str, str], config: Mapping[str, object]
     ) -> None:
+        try:
+            key = new_key()
+        except ImportError:
+            raise ImportError(f"oauth needs {install_hint('oauth')}") from None
         self._port, self._passwords = port, passwords
-        texts = {key.rpartition("sasl.oauthbearer.")[2]: text for key, text in config_texts(config).items()}
+        texts = {name.rpartition("sasl.oauthbearer.")[2]: text for name, text in config_texts(config).items()}
         self._key_file, self._log_path = directory / "jwks.json", directory / "token-endpoint.log"
         self._signer = TokenSigner(
             issuer=texts.get("expected.issuer") or f"http://{HOST}:{port}",
             audience=texts.get("expected.audience", "").partition(",")[0].strip() or "kafka",
             user_claim=texts.get("sub.claim.name", "sub"),
-            key_id=secrets.token_hex(8),
-            private_number=1 + secrets.randbits(255),
+            key=key,
             key_file=str(self._key_file),
         )
-        try:
-            self._signer.write_key_set()
-        except ImportError:
-            raise ImportError(f"oauth needs {install_hint('oauth')}") from None
+        self._signer.write_key_set()
         self._lifetime_s: float = _LIFETIME_S
         self._lock = threading.Lock()
         self._process: NodeProcess | None = None

@@ -86,6 +86,15 @@ def skip_syncs() -> None:
     vars(file_calls)["_sync_once"] = vars(disk)["sync_volume"] = lambda *_, **__: True
 
 
+def _adopt_surroundings(order: Mapping[str, Any]) -> None:
+    """Take the test's current directory and environment, and start logging."""
+    os.chdir(order["cwd"])
+    os.environ.clear()
+    os.environ.update(order["environ"])
+    sys.stderr = open(2, "w", 1, "utf-8", "backslashreplace", closefd=False)  # noqa: SIM115
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+
+
 def run(channel: socket.socket) -> None:
     """Run a broker or controller in this process, and return when it has stopped.
 
@@ -111,11 +120,7 @@ def run(channel: socket.socket) -> None:
 
         token_endpoint.serve(endpoint, reader, send)
         return
-    os.chdir(order["cwd"])
-    os.environ.clear()
-    os.environ.update(order["environ"])
-    sys.stderr = open(2, "w", 1, "utf-8", "backslashreplace", closefd=False)  # noqa: SIM115
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    _adopt_surroundings(order)
     # After a restart, the test process replaces the stored values, and warns of any that remain.
     logging.getLogger(hidden_settings.__name__).disabled = True
 

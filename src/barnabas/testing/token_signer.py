@@ -2,37 +2,44 @@
 
 import json
 import math
+import secrets
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 ALGORITHM: Final = "ES256"
 
 
+def new_key() -> dict[str, str]:
+    """Return a private JSON Web Key. Raises ImportError without the `oauth` extra."""
+    from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415 - needs an extra
+    from jwt.algorithms import ECAlgorithm  # noqa: PLC0415
+
+    key: dict[str, str] = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1())))
+    return key | {"kid": secrets.token_hex(8), "alg": ALGORITHM, "use": "sig"}
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenSigner:
-    """The fields are JSON values, so that another process can have a copy. Signing needs the `oauth` extra.
+    """The fields are JSON values, so that another process can have a copy.
 
     Attributes:
-        private_number: the P-256 key.
+        key: a private key from `new_key`.
         key_file: the path of the key set that the broker reads.
     """
 
     issuer: str
     audience: str
     user_claim: str
-    key_id: str
-    private_number: int
+    key: dict[str, str]
     key_file: str
 
     def write_key_set(self) -> None:
-        algorithm, key = self._key()
-        public = json.loads(algorithm.to_jwk(key.public_key()))
-        key_set = {"keys": [public | {"kid": self.key_id, "alg": ALGORITHM, "use": "sig"}]}
-        Path(self.key_file).write_text(json.dumps(key_set), "utf-8")
+        public = {name: self.key[name] for name in ("kty", "crv", "x", "y", "kid", "alg", "use")}
+        Path(self.key_file).write_text(json.dumps({"keys": [public]}), "utf-8")
 
     def sign(self, user: str, lifetime_s: float, scope: str = "") -> str:
-        from jwt.utils import base64url_encode  # noqa: PLC0415 - needs an extra
+        import jwt  # noqa: PLC0415 - needs an extra
 
         # The test may have frozen its own clock, but the broker and librdkafka go by the system's.
         clock = Path(self.key_file)
@@ -48,15 +55,4 @@ class TokenSigner:
         }
         if scope:
             claims["scope"] = scope
-        header = {"alg": ALGORITHM, "kid": self.key_id, "typ": "JWT"}
-        # No type of key suits `jwt.encode` both in the oldest PyJWT that we allow and in the newest.
-        texts = (json.dumps(part, separators=(",", ":")) for part in (header, claims))
-        signed = b".".join(base64url_encode(text.encode()) for text in texts)
-        algorithm, key = self._key()
-        return (signed + b"." + base64url_encode(algorithm.sign(signed, key))).decode()
-
-    def _key(self) -> tuple[Any, Any]:
-        from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415 - needs an extra
-        from jwt.algorithms import ECAlgorithm  # noqa: PLC0415
-
-        return ECAlgorithm(ECAlgorithm.SHA256), ec.derive_private_key(self.private_number, ec.SECP256R1())
+        return jwt.encode(claims, jwt.PyJWK(self.key), ALGORITHM, {"kid": self.key["kid"]})
