@@ -18,7 +18,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from barnabas.registry import json_text, records
 from barnabas.registry.errors import DataError, InvalidSchemaError
-from barnabas.registry.formats import json_patterns, protobuf_source
+from barnabas.registry.formats import json_matching, json_patterns, protobuf_source
 from barnabas.registry.limits import Budget
 from tests.registry import evolution
 from tests.registry.memory import Memory, closed, parse, proto, record, valid
@@ -632,7 +632,7 @@ def test_protobuf_comment_and_regex_preprocessors_do_not_raise_on_random_text(ro
             edited = protobuf_source.Source(text, leniency, (), {}).text
             assert (len(edited), edited.count("\n")) == (len(text), text.count("\n"))
         pattern = "".join(generator.choices(pieces, k=generator.randrange(7)))
-        verdicts.add((json_patterns.defect(pattern) is None, json_patterns.searcher(pattern) is not None))
+        verdicts.add((json_patterns.defect(pattern) is None, json_matching._engines(pattern)[0] is not None))
     assert verdicts >= {(True, True), (False, False)}
 
 

@@ -20,6 +20,9 @@ ITEMS_MAX: Final = 10_000
 PATTERN_CHARS_MAX: Final = 200_000
 """The distinct patterns of a new JSON Schema and its references. Checking them takes a second or two."""
 
+PATTERN_S_MAX: Final = 2.0
+"""For matching the patterns of a JSON Schema against one record. An ordinary match takes microseconds."""
+
 REFERENCE_DEPTH_MAX: Final = 32
 REFERENCES_MAX: Final = 200
 """References of one schema, direct and indirect."""

@@ -1,7 +1,6 @@
 """Validates JSON with jsonschema, corrected where it would reject a valid value or take too long."""
 
 import json
-import re
 from collections.abc import Iterator
 from decimal import Decimal
 from fractions import Fraction
@@ -14,7 +13,7 @@ from referencing.jsonschema import lookup_recursive_ref
 
 from barnabas.registry import json_text
 from barnabas.registry.errors import DataError, RegistryError
-from barnabas.registry.formats import json_patterns
+from barnabas.registry.formats.json_matching import Matching
 from barnabas.registry.limits import Budget
 
 _EXPONENT_MAX: Final = 1000
@@ -32,6 +31,7 @@ class _Number(float):
 def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
     """Raise DataError unless JSON text fits a schema."""
     budget = Budget("validating the record", 100_000 + 100 * len(text))
+    matching = Matching(budget, len(text))
     classes: dict[Any, Any] = {}
 
     def corrected(base: Any) -> Any:
@@ -40,6 +40,7 @@ def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
                 base, {key: one for key, one in _KEYWORDS.items() if key in base.VALIDATORS}
             )
             classes[base].evolve = evolve
+            classes[base].finds = matching.finds
         return classes[base]
 
     def evolve(self: Any, **changes: Any) -> Any:
@@ -52,7 +53,7 @@ def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
     try:
         value = json.loads(text, parse_float=_Number, parse_constant=int)
         error = exceptions.best_match(corrected(draft)(schema, registry=registry).iter_errors(value))
-    except (ValueError, ArithmeticError, RecursionError, RegistryError, Unresolvable, re.error) as failure:
+    except (ValueError, ArithmeticError, RecursionError, RegistryError, Unresolvable) as failure:
         raise DataError(str(failure)) from None
     if error is not None:
         raise DataError(f"{error.json_path}: {error.message[:500]}")
@@ -74,25 +75,28 @@ def _unique_items(validator: Any, is_unique: Any, value: Any, _: Any) -> Iterato
 
 
 def _pattern(validator: Any, pattern: str, value: Any, _: Any) -> Iterator[Any]:
-    search = json_patterns.searcher(pattern)
-    if search and validator.is_type(value, "string") and not search(value):
+    if validator.is_type(value, "string") and validator.finds(pattern, value) is False:
         yield ValidationError(f"{value!r} does not match {pattern!r}")
 
 
 def _pattern_properties(validator: Any, patterns: Any, value: Any, _: Any) -> Iterator[Any]:
     for pattern, schema in patterns.items() if validator.is_type(value, "object") else ():
-        for name in filter(json_patterns.searcher(pattern) or (lambda _: False), value):
-            yield from validator.descend(value[name], schema, path=name, schema_path=pattern)
+        for name in value:
+            if validator.finds(pattern, name):
+                yield from validator.descend(value[name], schema, path=name, schema_path=pattern)
 
 
 def _additional_properties(validator: Any, others: Any, value: Any, schema: Any) -> Iterator[Any]:
     if validator.is_type(value, "object"):
-        searches = [json_patterns.searcher(one) for one in schema.get("patternProperties", ())]
-        rest = {name: one for name, one in value.items() if not any(not at or at(name) for at in searches)}
+        rest = {name: one for name, one in value.items() if not _may_match(validator, schema, name)}
         plain = {"properties": schema.get("properties", {})}
         yield from validators.Draft7Validator.VALIDATORS["additionalProperties"](
             validator, others, rest, plain
         )
+
+
+def _may_match(validator: Any, schema: Any, name: str) -> bool:
+    return any(validator.finds(one, name) is not False for one in schema.get("patternProperties", ()))
 
 
 def _unevaluated_properties(validator: Any, others: Any, value: Any, schema: Any) -> Iterator[Any]:
@@ -115,8 +119,7 @@ def _evaluated(validator: Any, schema: Any, value: dict[str, Any]) -> set[str]:
     if "additionalProperties" in schema or "unevaluatedProperties" in schema:
         return set(value)
     found: set[str] = value.keys() & schema.get("properties", {}).keys()
-    for pattern in schema.get("patternProperties", ()):
-        found.update(filter(json_patterns.searcher(pattern) or (lambda _: True), value))
+    found.update(name for name in value if _may_match(validator, schema, name))
     for key in {"$ref", "$dynamicRef", "$recursiveRef"} & schema.keys() & validator.VALIDATORS.keys():
         resolver = validator._resolver  # the library has no public way to follow a reference
         target = lookup_recursive_ref(resolver) if key == "$recursiveRef" else resolver.lookup(schema[key])

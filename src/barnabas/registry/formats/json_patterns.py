@@ -1,15 +1,15 @@
 """The regular expressions of JSON Schemas, which Confluent's serializers compile with Java's `Pattern`.
 
-Records are checked with `re`. The registry itself must not let a client's pattern backtrack, and RE2 has no
-lookarounds, so `Search` matches property names by computing where each part of a pattern can end.
+This finds their defects, and matches property names to compare schemas; `json_matching` checks records.
+A comparison must give the same result on every machine, so it counts steps and not time. RE2 has no
+lookarounds, so `Search` computes where each part of a pattern can end.
 """
 
-import functools
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 
-from barnabas.config.java_regex import Part, compile_java, syntax_error, translate
+from barnabas.config.java_regex import Part, syntax_error, translate
 from barnabas.registry.limits import PATTERN_CHARS_MAX, Budget
 
 
@@ -33,15 +33,6 @@ class Defects:
             self._chars += len(pattern)
             self._known[pattern] = defect(pattern)
         return self._known[pattern]
-
-
-@functools.lru_cache(maxsize=1000)
-def searcher(pattern: str) -> Callable[[str], object] | None:
-    """Return the pattern's `search` function, or None if `re` cannot express the pattern."""
-    try:
-        return compile_java(pattern).search
-    except ValueError:
-        return None
 
 
 class Search:
