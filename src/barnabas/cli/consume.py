@@ -615,9 +615,9 @@ def _consume_shared(
 
 
 def _write(out: IO[bytes], pending: bytearray) -> None:
-    out.write(pending)
+    while pending:  # unbuffered output takes only what fits on the disk, without an error
+        del pending[: out.write(pending) or 0]
     out.flush()
-    pending.clear()
 
 
 def _drop_finished(consumer: Consumer, ends: dict[int, int] | None) -> None:

@@ -7,6 +7,7 @@ command's help would look different from the others.
 """
 
 import atexit
+import errno
 import gc
 import sys
 from collections.abc import Sequence
@@ -34,6 +35,12 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
         _run(list(sys.argv[1:] if arguments is None else arguments))
     except KeyboardInterrupt:  # during imports; later, the commands and click handle it
         sys.exit(EXIT_INTERRUPTED)
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+            raise
+        from barnabas.cli.root import exit_for_full_disk
+
+        exit_for_full_disk(error)
 
 
 def _run(given: list[str]) -> NoReturn:

@@ -12,12 +12,20 @@ from typing import IO
 
 from barnabas.cli.options import file_name
 from barnabas.cli.output import warn_once
-from barnabas.cli.record_text import DelimitedReader, InputError, InputRecord, LineFormat, record_from_json
+from barnabas.cli.record_text import (
+    RECORD_BYTES_MAX,
+    DelimitedReader,
+    InputError,
+    InputRecord,
+    LineFormat,
+    record_from_json,
+)
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import Encoder
 from barnabas.cli.text_lines import TextLines
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.system.file_calls import has_input
+from barnabas.system.whole_file import read_whole
 
 _CHUNK_BYTES = 256 * 1024
 _NOTHING_SENT = "Nothing was sent"
@@ -111,7 +119,11 @@ class RecordInput:
     def _pieces(self) -> Iterator[bytes | None]:
         """Yield lines of text, or the exact bytes between delimiters, and _PAUSE when the input pauses."""
         if self.input_format == "whole":
-            yield self.file.read()
+            try:
+                whole = read_whole(self.file, RECORD_BYTES_MAX)
+            except ValueError as error:
+                raise InputError(f"it is {error}") from None
+            yield whole
             return
         reader = TextLines(self._warn) if self._has_lines else DelimitedReader(self.delimiter or b"")
         for chunk in _chunks(self.file, self.linger_ms / 1000):

@@ -43,6 +43,7 @@ from barnabas.redrive.run import mark_resent, prepare_letter
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import DataError
 from barnabas.registry.formats import Parsed, Style
+from barnabas.system.whole_file import read_whole
 
 if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
@@ -233,9 +234,10 @@ def _bytes(text: str | None) -> bytes | None:
 
 
 def _read(file: IO[bytes]) -> bytes:
-    if len(data := file.read(RECORD_BYTES_MAX + 1)) > RECORD_BYTES_MAX:
-        raise CommandFailed(f"the new value is larger than {RECORD_BYTES_MAX >> 20} MiB")
-    return data
+    try:
+        return read_whole(file, RECORD_BYTES_MAX)
+    except ValueError as error:
+        raise CommandFailed(f"the new value is {error}") from None
 
 
 def _changed(old: editing.Editable, new: bytes | None, *, raw: bool) -> bytes | None:

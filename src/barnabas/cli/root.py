@@ -9,8 +9,8 @@ import logging
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any
+from contextlib import contextmanager, suppress
+from typing import Any, NoReturn, TextIO
 
 import click
 
@@ -144,6 +144,23 @@ def _usage_errors_with_priority() -> Iterator[None]:
         raise
 
 
+def _discard(stream: TextIO) -> None:
+    """Redirect a stream to /dev/null, or Python would report its error again when it flushes at exit."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+
+
+def exit_for_full_disk(error: OSError) -> NoReturn:
+    with suppress(OSError):  # standard error may be on the same disk
+        file = f" {error.filename}" if error.filename else ""
+        CommandFailed(f"cannot write{file}: {error.strerror}").show()
+    for stream in filter(None, (sys.stdout, sys.stderr)):
+        try:
+            stream.flush()
+        except OSError:
+            _discard(stream)
+    sys.exit(EXIT_FAILURE)
+
+
 class LazyGroup(click.Group):
     """The root command: imports a subcommand only when it is used, and turns errors into exit codes."""
 
@@ -191,10 +208,8 @@ class LazyGroup(click.Group):
             raise
         except ClientError as error:
             raise CommandFailed(str(error)) from error
-        except BrokenPipeError:
-            # The output pipe was closed (`| head`). Redirect standard output to /dev/null, or Python would
-            # report the error again when it flushes at exit.
-            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        except BrokenPipeError:  # the output pipe was closed (`| head`)
+            _discard(sys.stdout)
             ctx.exit(EXIT_FAILURE)
         except KeyboardInterrupt:
             ctx.exit(EXIT_INTERRUPTED)

@@ -453,7 +453,7 @@ def _warn(text: str) -> None:
 
 
 def read_schema_file(path: Path) -> "Schema":
-    from barnabas.registry.client import read_schema
+    from barnabas.registry.schema_files import read_schema
 
     try:
         return read_schema(path)

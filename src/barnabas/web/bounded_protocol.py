@@ -9,6 +9,9 @@ A response that has begun may take any time, as a download does. It is aborted o
 
 import asyncio
 import logging
+from contextlib import suppress
+from functools import partial
+from typing import Any
 
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
@@ -27,7 +30,35 @@ _KERNEL_UNSENT_BYTES = 64 << 10
 _logger = logging.getLogger(__name__)
 
 
+async def _reading_the_whole_request(app: Any, scope: Any, receive: Any, send: Any) -> None:
+    """Run an ASGI application. After a response that came before the request's end, discard the rest.
+
+    uvicorn would close the connection if the client asked for that. Closing with unread data resets it, so a
+    client that sends its whole body before it reads would never see the refusal.
+    """
+    has_more = any(name in (b"content-length", b"transfer-encoding") for name, _ in scope["headers"])
+
+    async def tracked_receive() -> Any:
+        nonlocal has_more
+        message = await receive()
+        has_more = message.get("more_body", False)
+        return message
+
+    async def lingering_send(message: Any) -> None:
+        if has_more and message["type"] == "http.response.body" and not message.get("more_body"):
+            await send(message | {"more_body": True})
+            with suppress(TimeoutError):
+                async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                    while has_more:
+                        await tracked_receive()
+            message = {"type": "http.response.body"}
+        await send(message)
+
+    await app(scope, tracked_receive, lingering_send)
+
+
 class BoundedProtocol(H11Protocol):
+    app: Any
     _due: asyncio.TimerHandle
     _is_idle = True
     _progress_check: asyncio.TimerHandle | None = None
@@ -35,6 +66,7 @@ class BoundedProtocol(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
+        self.app = partial(_reading_the_whole_request, self.app)
         transport.set_write_buffer_limits(0)  # so that any unsent byte pauses writing
         if (own := transport.get_extra_info("socket")) is not None:
             sockets.limit_unsent_bytes(own, _KERNEL_UNSENT_BYTES)
