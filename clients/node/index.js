@@ -7,6 +7,7 @@ const { resolve } = require("node:path");
 const { inspect } = require("node:util");
 const { beforeJestTimeout } = require("./jest.js");
 const { BarnabasError, connect } = require("./server.js");
+const { withTokens } = require("./tokens.js");
 
 /** @import * as api from "barnabas-testing" */
 /** @import { Call } from "./server.js" */
@@ -229,23 +230,6 @@ async function observe(callBroker, name, source) {
   await callBroker("observer.start", opened);
 }
 
-/** Asks the token endpoint for each login of KafkaJS. @param {Record<string, string>} config */
-async function requestToken(config) {
-  const response = await fetch(config["sasl.oauthbearer.token.endpoint.url"], {
-    method: "POST",
-    body: new URLSearchParams({
-      grant_type: "client_credentials",
-      client_id: config["sasl.oauthbearer.client.id"],
-      client_secret: config["sasl.oauthbearer.client.secret"],
-    }),
-  });
-  if (!response.ok) throw new Error(`the token endpoint responded with ${response.status}`);
-  const granted = /** @type {any} */ (await response.json());
-  // Confluent's client also needs the user, and the token's end in ms since 1970.
-  const lifetime = Date.now() + granted.expires_in * 1000;
-  return { value: granted.access_token, principal: config["sasl.oauthbearer.client.id"], lifetime };
-}
-
 /** @param {Call} call @returns {Promise<api.IdentityProvider>} */
 const identityProvider = async (call) => ({
   tokenUrl: await call("oauth.token_url"),
@@ -286,13 +270,14 @@ function useKerberos(variables) {
 function clientSettings({ confluent_config: config, kerberos }) {
   const { "ssl.ca.location": ca, "sasl.username": username, "sasl.password": password } = config;
   const mechanism = /** @type {"plain" | "oauthbearer"} */ (config["sasl.mechanism"]?.toLowerCase());
-  /** @type {any} */
-  const sasl =
-    mechanism === "oauthbearer"
-      ? { mechanism, oauthBearerProvider: () => requestToken(config) }
-      : { mechanism, username, password };
   const { "ssl.certificate.location": cert, "ssl.key.location": key } = config;
   const identity = cert ? { cert: readFileSync(cert, "utf8"), key: readFileSync(key, "utf8") } : {};
+  /** @type {any} */
+  const kafkajsConfig = {
+    brokers: config["bootstrap.servers"].split(","),
+    ...(ca && { ssl: { ca: [readFileSync(ca, "utf8")], ...identity } }),
+    ...(mechanism && { sasl: { mechanism, username, password } }),
+  };
   return {
     librdkafkaConfig: config,
     ...(kerberos && {
@@ -303,11 +288,7 @@ function clientSettings({ confluent_config: config, kerberos }) {
         environment: kerberos.environment,
       },
     }),
-    kafkajsConfig: {
-      brokers: config["bootstrap.servers"].split(","),
-      ...(ca && { ssl: { ca: [readFileSync(ca, "utf8")], ...identity } }),
-      ...(mechanism && { sasl }),
-    },
+    kafkajsConfig: mechanism === "oauthbearer" ? withTokens(kafkajsConfig, config) : kafkajsConfig,
   };
 }
 

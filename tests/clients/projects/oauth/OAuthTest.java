@@ -45,6 +45,17 @@ class OAuthTest {
   }
 
   @Test
+  void aProducerKeepsItsTokenThroughAnOutage(TestBroker kafka) throws Exception {
+    try (var producer = producer(kafka.clientConfig())) {
+      producer.send(new ProducerRecord<>("orders", "before")).get();
+      kafka.oauth().stop();
+      kafka.restart();
+      producer.send(new ProducerRecord<>("orders", "after")).get();
+    }
+    assertEquals(List.of("before", "after"), kafka.values("orders"));
+  }
+
+  @Test
   void aProducerCannotBeCreatedWhileTheEndpointIsDown(TestBroker kafka) {
     Map<String, Object> config = kafka.clientConfig();
     config.put("sasl.login.retry.backoff.max.ms", 200);
