@@ -108,6 +108,15 @@ def test_thirty_public_setups_start_or_name_their_remedy(clone, version, tmp_pat
     assert "Tests run: 30, Failures: 0, Errors: 0, Skipped: 0\n" in output, output
 
 
+@pytest.mark.parametrize("boot", ["4.2.0", "3.5.6"])
+def test_a_service_connection_logs_in_unless_the_application_has_a_login(clone, version, tmp_path, boot):
+    more = [dependency("org.springframework.boot", "spring-boot-testcontainers")]
+    output = clone.shell(
+        "mvn -B test", spring_project("service_logins", tmp_path, version, boot, False, more)[0]
+    )
+    assert "Tests run: 3, Failures: 0, Errors: 0, Skipped: 0\n" in output, output
+
+
 def test_springs_placeholder_for_the_brokers_works_with_kerberos(clone, version, tmp_path, tmp_path_factory):
     project, sources = spring_project("spring", tmp_path, version, "3.5.6", True)
     (sources / "ServiceConnectionTest.java").unlink()

@@ -52,7 +52,7 @@ def node(clone, tmp_path_factory):
 
 def test_ci_java_library_and_example_pass_their_tests(clone, java):
     strict = "rm -r target/classes target/test-classes; mvn -B test -Dmaven.compiler.failOnWarning"
-    assert "Tests run: 39, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
+    assert "Tests run: 40, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
     assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in clone.shell("mvn -B test", java)
 
 
@@ -228,14 +228,14 @@ def test_java_gets_oauth_tokens_with_our_handler_or_with_jackson_and_kafkas(clon
     ):
         (folder / "pom.xml").write_text(text)
         output = clone.shell("mvn -B test -Dtest=OAuthTest", folder)
-        assert ("Tests run: 3, Failures: 0, Errors: 0" in output, f".{handler}\n" in output) == (True, True)
+        assert ("Tests run: 4, Failures: 0, Errors: 0" in output, f".{handler}\n" in output) == (True, True)
 
 
 @pytest.mark.parametrize(
     ("language", "program", "command", "passed"),
     [
         ("go", "oauth_test.go", "go test -count=1 -v -run OAuth .", "--- PASS: TestOAuth"),
-        ("node", "oauth.js", "node --test oauth.js", " pass 1\n"),
+        ("node", "oauth.js", "node --test oauth.js", " pass 3\n"),
     ],
     ids=["go", "node"],
 )

@@ -5,6 +5,8 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.util.List;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.BeanFactoryAware;
 import org.springframework.boot.autoconfigure.service.connection.ConnectionDetails;
 import org.springframework.boot.testcontainers.service.connection.ContainerConnectionDetailsFactory;
 import org.springframework.boot.testcontainers.service.connection.ContainerConnectionSource;
@@ -30,17 +32,37 @@ final class SpringServiceConnection
     for (String name : KAFKA_DETAILS) {
       if (ClassUtils.isPresent(name, loader)) {
         var types = ClassUtils.getAllInterfacesForClassAsSet(ContainerConnectionDetails.class);
-        types.addAll(List.of(Details.class, ClassUtils.resolveClassName(name, loader)));
-        return (Details) Proxy.newProxyInstance(loader, ClassUtils.toClassArray(types), new Handler(source));
+        Class<?> details = ClassUtils.resolveClassName(name, loader);
+        types.addAll(List.of(Details.class, BeanFactoryAware.class, details));
+        return (Details) Proxy.newProxyInstance(loader, ClassUtils.toClassArray(types), new Handler(source, details));
       }
     }
     return null;
   }
 
   private static final class Handler extends ContainerConnectionDetails<BrokerContainer<?>>
-      implements InvocationHandler {
-    Handler(ContainerConnectionSource<BrokerContainer<?>> source) {
+      implements InvocationHandler, BeanFactoryAware {
+    private final Class<?> details;
+    private BeanFactory beans;
+
+    Handler(ContainerConnectionSource<BrokerContainer<?>> source, Class<?> details) {
       super(source);
+      this.details = details;
+    }
+
+    @Override
+    public void setBeanFactory(BeanFactory beans) {
+      this.beans = beans;
+    }
+
+    /** Boot's clients depend on this bean, so they read their properties only afterwards. */
+    @Override
+    public void afterPropertiesSet() throws Exception {
+      super.afterPropertiesSet();
+      if (ClassUtils.hasMethod(details, "getSecurityProtocol")) { // before 3.5, Boot insists on PLAINTEXT
+        Class<?> properties = details.getClassLoader().loadClass(details.getPackageName() + ".KafkaProperties");
+        SpringLogin.add(getContainer().broker(), beans, properties);
+      }
     }
 
     @Override

@@ -32,6 +32,13 @@ class KafkaContainerTest {
   }
 
   @Test
+  void hasTheConstantsOfTestcontainers() {
+    assertEquals(
+        List.of(9093, 2181, "4L6g3nShT-eMCtK--X86sw"),
+        List.of(KafkaContainer.KAFKA_PORT, KafkaContainer.ZOOKEEPER_PORT, KafkaContainer.DEFAULT_CLUSTER_ID));
+  }
+
+  @Test
   void theHostIsLocalhost() {
     assertEquals("localhost", new KafkaContainer().getHost());
   }
