@@ -45,6 +45,7 @@ AREAS = {
     """,
     "libraries": "clients install release/test_one_dependency.py smoke",
     "floors": "install/test_floors.py",
+    "newest": "install/test_newest.py",
     "release": "release",
     "imitations": "platforms",
     "windows": "release/test_wine.py",
