@@ -119,8 +119,9 @@ def redrives(broker: ConsoleBroker, count: int) -> Iterator[Timing]:
     yield Timing("Console, preview of a redrive, letters", count, time.monotonic() - began_s)
     began_s = time.monotonic()
     fields = re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', preview)
-    if visitor(path, {name: html.unescape(value) for name, value in fields})[0] != 303:
-        raise BenchmarkError("the console did not start the redrive")
+    status, text = visitor(path, {name: html.unescape(value) for name, value in fields})
+    if status != 303:
+        raise BenchmarkError(f"the console did not start the redrive: {re.findall('class=.notice.*', text)}")
     wait_for_redriven(broker, 2 * count)
     yield Timing("Console, redrive, letters", count, time.monotonic() - began_s)
 

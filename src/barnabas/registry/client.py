@@ -5,21 +5,18 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache, partial
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote
 
-from barnabas.base.text import decode_text
 from barnabas.registry import serde
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.formats import EXACT, Parsed, Parser, Style
 from barnabas.registry.limits import RESPONSE_BYTES_MAX
 from barnabas.registry.login import RegistryLogin, registry_url
-from barnabas.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema, member, resolve
+from barnabas.registry.model import PROTOBUF, Bundle, Schema, member, resolve
 from barnabas.security import http_client
 from barnabas.security.errors import AuthenticationError
 
-_SUFFIXES = {".avsc": AVRO, ".json": JSON, ".proto": PROTOBUF}
 _BUNDLES_MAX = 128
 _RETRY_AFTER_S = 5.0
 """After a connection failure, requests fail immediately for this long, so that consumers do not stall."""
@@ -139,11 +136,3 @@ def quoted_subject(subject: str) -> str:
 
 def _versions(subject: str) -> str:
     return f"/subjects/{quoted_subject(subject)}/versions"
-
-
-def read_schema(path: Path) -> Schema:
-    """Return the schema in a file, whose suffix gives the format. Raises OSError or ValueError."""
-    if path.suffix.lower() not in _SUFFIXES:
-        raise ValueError("the name of a schema file must end in .avsc, .proto or .json")
-    text = decode_text(path.read_bytes())
-    return Schema(type=_SUFFIXES[path.suffix.lower()], text=text.replace("\r\n", "\n").replace("\r", "\n"))
