@@ -223,15 +223,17 @@ def parse_letter(record: ConsumedRecord, own: OwnHeaders = NO_OWN_HEADERS) -> Le
     letter = _parse_product(record)
     if own == NO_OWN_HEADERS:
         return letter
+    partition, offset, timestamp_ms = letter.partition, letter.offset, letter.timestamp_ms
     if (topic := letter.topic_by(own.topic)) != letter.topic:
-        letter = letter._replace(topic=topic, partition=None, offset=None, timestamp_ms=None)
+        partition = offset = timestamp_ms = None
     if (data := dict(record.headers).get(own.partition)) is not None and own.partition:
         is_text = data.isdigit()  # no partition's number is so large that its bytes are digits
-        partition = _number(data, 4, is_binary=not is_text)
-        letter = letter._replace(
-            partition=partition, offset=letter.offset if partition == letter.partition else None
-        )
-    return letter._replace(headers=tuple(one for one in letter.headers if not one[0] or one[0] not in own))
+        if (named := _number(data, 4, is_binary=not is_text)) != partition:
+            partition, offset = named, None
+    headers = tuple([one for one in letter.headers if not one[0] or one[0] not in own])
+    return letter._replace(
+        topic=topic, partition=partition, offset=offset, timestamp_ms=timestamp_ms, headers=headers
+    )
 
 
 def _parse_product(record: ConsumedRecord) -> Letter:

@@ -79,6 +79,7 @@ def _parse_filter(text: str) -> Filter:
     return Filter(exception, topic_header, tuple(pairs))
 
 
+@lru_cache(maxsize=256)
 def route_of(origin: str, to: str = "", chosen: Filter = Filter()) -> str:  # noqa: B008 - immutable
     return origin + f">{to}" * (to not in ("", origin)) + f"#{chosen}" * any(chosen)
 
