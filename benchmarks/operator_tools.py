@@ -112,9 +112,7 @@ def redrives(broker: ConsoleBroker, count: int) -> Iterator[Timing]:
     yield command("`redrive`, letters", count, "origin", *arguments, "--yes")
     wait_for_redriven(broker, count)
     visitor, began_s = Visitor(broker.url), time.monotonic()
-    path = url(
-        "/redrive", topic="letters", topic_header=own[1], partition_header=own[3], group="of-the-console"
-    )
+    path = url("/redrive", topic="letters", topic_header=own[1], partition_header=own[3], again="1")
     preview = visitor(path)[1].rpartition('<form method="post">')[2]
     yield Timing("Console, preview of a redrive, letters", count, time.monotonic() - began_s)
     began_s = time.monotonic()
@@ -155,13 +153,16 @@ def first_reads(broker: ConsoleBroker, count: int) -> Iterator[Timing]:
 
 def timings(divisor: int) -> Iterator[Timing]:
     count = RECORDS // divisor
-    with tempfile.TemporaryDirectory() as folder, reserved_port() as port:
-        with console_broker(Path(folder), {"schema.registry.listener": f"127.0.0.1:{port}"}) as broker:
-            yield from schemas(broker, f"http://127.0.0.1:{port}", SUBJECTS // divisor)
-            write_letters(broker, count)
-            yield from redrives(broker, count)
-            yield file_check(broker, count)
-            yield from first_reads(broker, count)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        reserved_port() as port,
+        console_broker(Path(folder), {"schema.registry.listener": f"127.0.0.1:{port}"}) as broker,
+    ):
+        yield from schemas(broker, f"http://127.0.0.1:{port}", SUBJECTS // divisor)
+        write_letters(broker, count)
+        yield from redrives(broker, count)
+        yield file_check(broker, count)
+        yield from first_reads(broker, count)
 
 
 def main() -> None:
