@@ -19,6 +19,7 @@ from confluent_kafka import Producer
 from barnabas.client import consumer
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
+from barnabas.registry import serde
 from barnabas.web.console.download import DOWNLOADS_MAX
 from barnabas.web.console.visit import url
 from harness.console import Visitor, console_broker
@@ -333,6 +334,16 @@ def test_a_search_for_a_small_number_decodes_only_the_batch_with_that_key(broker
     decoded, decode = [], consumer.fetched_records
     monkeypatch.setattr(consumer, "fetched_records", lambda *batch: decoded.append(batch) or decode(*batch))
     assert consume(broker, topic, "--key-format", "long", "--key", "7", "-f", "{offset}").stdout == "7"
+    assert len(decoded) == 1
+
+
+def test_with_a_registry_a_search_for_a_text_key_decodes_only_the_batch_with_that_key(broker, monkeypatch):
+    topic = written(broker, [{"key": f"user-{key}".encode(), "value": b"\0\0\0\0\1"} for key in range(10)])
+    decoded, decode = [], consumer.fetched_records
+    monkeypatch.setattr(consumer, "fetched_records", lambda *batch: decoded.append(batch) or decode(*batch))
+    monkeypatch.setattr(serde.Decoder, "decode", lambda *_: "1")
+    options = "--schema-registry", broker.url, "--key", "user-7", "-f", "{offset}"
+    assert consume(broker, topic, *options).stdout == "7"
     assert len(decoded) == 1
 
 

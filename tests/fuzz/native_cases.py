@@ -32,6 +32,7 @@ from barnabas.protocol.record_batch_builder import encode_records_in_python
 from barnabas.protocol.record_walk import (
     find_record_in_python,
     may_have_key_in_python,
+    may_start_with_zero_in_python,
     walk_records_in_python,
 )
 from barnabas.protocol.records import encode_record
@@ -75,7 +76,7 @@ def outcome(function, *arguments):
 
 def record_cases(rng):
     def field():
-        return rng.choice((None, rng.randbytes(rng.choice((0, 1, 3, 5, 63, 64)))))
+        return rng.choice((None, b"\0\1", rng.randbytes(rng.choice((0, 1, 3, 5, 63, 64)))))
 
     count = rng.choice((0, 1, 1, 2, 5))
     records = [
@@ -96,6 +97,7 @@ def record_cases(rng):
     yield native.extension.find_record, find_record_in_python, wanted
     key = b"".join(records)[5 : 5 + rng.choice((0, 1, 3, 63))]  # often the start of the first key
     yield native.extension.may_have_key, may_have_key_in_python, (section, key, rng.choice((0, 1, 2, 8)))
+    yield native.extension.may_start_with_zero, may_start_with_zero_in_python, (section, rng.random() < 0.5)
     verdicts = unpadded(bytes(rng.randrange(5) for _ in range(count % 8)))
     copied = section, verdicts, times[0], rng.choice((None, times[1])), rng.choice((None, times[2]))
     yield native.extension.keep_records, record_work.keep_records_in_python, copied

@@ -346,6 +346,7 @@ def _completed(wanted: RecordFilter, decoder: PartDecoder | None, from_time_ms: 
         wanted,
         decode=decoder.decode,
         decoded_parts=decoder.parts,
+        may_decode_in=decoder.may_decode_in,
         key_format=decoder.formats.get("key"),
         key_window=decoder.key_window,
     )

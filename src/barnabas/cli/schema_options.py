@@ -18,6 +18,7 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.key_formats import KEY_FORMATS, Decodes, KeyFormat, WindowFormat
 from barnabas.client.number_formats import NUMBER_FORMATS, NumberFormat, as_json
 from barnabas.client.record_json import record_document
+from barnabas.protocol.record_walk import may_start_with_zero
 
 if TYPE_CHECKING:
     from barnabas.registry.client import RegistryClient
@@ -216,6 +217,11 @@ class PartDecoder:
         except self._data_error as error:
             self._report(record, name, error, notes)
         return None
+
+    def may_decode_in(self, name: str, records: bytes | bytearray) -> bool:
+        """Return False only if no "key" or "value" of a batch's uncompressed records is decoded."""
+        is_chosen = name in self.formats or name in self._messages
+        return is_chosen or may_start_with_zero(records, name == "value")
 
     @property
     def probes(self) -> dict[str, Decodes]:

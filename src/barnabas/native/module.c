@@ -5,6 +5,7 @@ static PyMethodDef functions[] = {
     {"walk_records", walk_records, METH_VARARGS, "See protocol/record_walk.py."},
     {"find_record", find_record, METH_VARARGS, "See protocol/record_walk.py."},
     {"may_have_key", may_have_key, METH_VARARGS, "See protocol/record_walk.py."},
+    {"may_start_with_zero", may_start_with_zero, METH_VARARGS, "See protocol/record_walk.py."},
     {"pass_sound_batches", pass_sound_batches, METH_VARARGS, "See storage/verifier.py."},
     {"pass_sound_bytes", pass_sound_bytes, METH_VARARGS, "See storage/batch_reader.py."},
     {"map_plain_batches", map_plain_batches, METH_VARARGS, "See storage/compaction/offset_map.py."},

@@ -71,3 +71,18 @@ PyObject *may_have_key(PyObject *Py_UNUSED(module), PyObject *args) {
     PyBuffer_Release(&view);
     return PyBool_FromLong(may_have);
 }
+
+PyObject *may_start_with_zero(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer view;
+    int in_values;
+    if (!PyArg_ParseTuple(args, "y*p", &view, &in_values)) return NULL;
+    Cursor in = {view.buf, (const uint8_t *)view.buf + view.len};
+    bool may_start = false;
+    for (Record record; !may_start && in.at < in.end;) {
+        if (!read_record(&in, &record)) may_start = true;
+        else if (in_values) may_start = record.value_size > 0 && !record.value_end[-record.value_size];
+        else may_start = record.key_size > 0 && !record.key_end[-record.key_size];
+    }
+    PyBuffer_Release(&view);
+    return PyBool_FromLong(may_start);
+}

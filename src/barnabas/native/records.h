@@ -4,7 +4,7 @@
 
 typedef struct {
     int64_t timestamp_delta, offset_delta, key_size, value_size;
-    const uint8_t *timestamp_end, *key_end;
+    const uint8_t *timestamp_end, *key_end, *value_end;
 } Record;
 
 /* A length and that many bytes; a negative length is null. */
@@ -20,7 +20,9 @@ INLINE bool read_record(Cursor *section, Record *record) {
     record->timestamp_end = in.at;
     if (!read_varint(&in, 32, &record->offset_delta) || !skip_field(&in, &record->key_size)) return false;
     record->key_end = in.at;
-    if (!skip_field(&in, &record->value_size) || !read_varint(&in, 32, &headers) || headers < 0) return false;
+    if (!skip_field(&in, &record->value_size)) return false;
+    record->value_end = in.at;
+    if (!read_varint(&in, 32, &headers) || headers < 0) return false;
     while (headers--)
         if (!skip_field(&in, &size) || size < 0 || !skip_field(&in, &size)) return false;
     return in.at == in.end;

@@ -80,6 +80,7 @@ Py_ssize_t summarize_records(Cursor *in, Py_ssize_t count, RecordSummary *summar
 PyObject *walk_records(PyObject *module, PyObject *args);
 PyObject *find_record(PyObject *module, PyObject *args);
 PyObject *may_have_key(PyObject *module, PyObject *args);
+PyObject *may_start_with_zero(PyObject *module, PyObject *args);
 PyObject *map_keys(PyObject *module, PyObject *args);
 PyObject *move_keys(PyObject *module, PyObject *args);
 PyObject *judge_records(PyObject *module, PyObject *args);

@@ -103,6 +103,27 @@ def may_have_key_in_python(section: Buffer, key: bytes, suffix_bytes: int, /) ->
 may_have_key = accelerated("may_have_key", may_have_key_in_python)
 
 
+def may_start_with_zero_in_python(section: Buffer, in_values: bool, /) -> bool:
+    """Return whether a record's key, or else value, starts with a zero byte, as one with a schema id does.
+
+    A malformed section also gives True.
+    """
+    position, end = 0, len(section)
+    while position < end:
+        try:
+            position, _, _, start, size, value_size = parse_record(section, position, end)
+        except DecodeError:
+            return True
+        if in_values:
+            size, start = value_size, decode_varint(section, start + max(size, 0), position)[1]
+        if size > 0 and section[start] == 0:
+            return True
+    return False
+
+
+may_start_with_zero = accelerated("may_start_with_zero", may_start_with_zero_in_python)
+
+
 def malformed_record(index: int, count: int) -> DecodeError:
     return DecodeError(f"record {index} of {count} is truncated or malformed")
 

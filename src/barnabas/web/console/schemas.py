@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from barnabas.client.errors import ClientError
 from barnabas.client.key_formats import KEY_FORMATS, Guess, KeyFormat, likely_formats
 from barnabas.client.number_formats import NUMBER_FORMATS
+from barnabas.protocol.record_walk import may_start_with_zero
 from barnabas.registry import editing, serde
 from barnabas.registry.difference import difference, shown_text
 from barnabas.registry.errors import Code, DataError, RegistryError
@@ -229,7 +230,10 @@ class RecordDecoder(_Schemas):
 
     def may_decode_in(self, name: str, records: bytes | bytearray) -> bool:
         """Return False only if no "key" or "value" of a batch's uncompressed records is decoded."""
-        return self._is_on and (name in self._chosen or any(start in records for start in self._id_starts))
+        if not self._is_on or name in self._chosen:
+            return self._is_on
+        is_binary = may_start_with_zero(records, name == "value")
+        return is_binary and any(start in records for start in self._id_starts)
 
     def editable(self, name: str, data: bytes | None) -> editing.Editable:
         """Return the "key" or "value" for editing, or raise DataError."""
