@@ -298,7 +298,7 @@ class SimulatedBroker(Broker):
             known = self._shrunk[id(config)] = (config, small)
         return known[1]
 
-    def _make_controller(self, *args: Any, **options: Any) -> Any:
+    def _join(self, *args: Any, **options: Any) -> Any:
         make = component_configs.metadata_log_config
         shrunk = {
             "segment_bytes": self._machine.metadata_segment_bytes,
@@ -308,7 +308,7 @@ class SimulatedBroker(Broker):
         }
         try:
             component_configs.metadata_log_config = lambda settings: replace(make(settings), **shrunk)
-            return super()._make_controller(*args, **options)
+            return super()._join(*args, **options)
         finally:
             component_configs.metadata_log_config = make
 

@@ -2,6 +2,8 @@
 
 Listeners are bound before the metadata log is read, because the broker registers their ports. Early
 connections wait in the backlog until `run`; a broker that is joining a cluster closes them instead.
+
+Startup has the same phases for every broker (`Broker._load`). What differs in a cluster is in `role.py`.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, cast
@@ -25,7 +27,7 @@ from barnabas.base.uuids import NULL_UUID
 from barnabas.config.definitions import ConfigError
 from barnabas.config.listeners import ListenerAddress, advertised_address, reach_warning
 from barnabas.config.settings import Settings
-from barnabas.controller.controller import Controller, NodeIdentity
+from barnabas.controller.controller import NodeIdentity
 from barnabas.controller.source import MetadataSource
 from barnabas.coordinator.transactions.producer_ids import ProducerIds
 from barnabas.fetch.client_limits import WATCH_INTERVAL_MS, watch_transfers
@@ -37,9 +39,8 @@ from barnabas.handlers.fast_path import FastPath
 from barnabas.handlers.request_log import RequestLog
 from barnabas.handlers.routes import ROUTES
 from barnabas.handlers.services import Services
-from barnabas.metadata.formatting import LogDirs, read_bootstrap_checkpoint
+from barnabas.metadata.formatting import LogDirs
 from barnabas.metadata.image import ConfigResourceType, Endpoint, MetadataDelta, MetadataImage
-from barnabas.metadata.metadata_log import MetadataLog
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.topic_configs import LogConfigs, warn_of_invalid
 from barnabas.net.listener import Listener, ListenError
@@ -52,22 +53,20 @@ from barnabas.server import component_configs as configs
 from barnabas.server.coordinators import Coordinators
 from barnabas.server.directory_failures import DirectoryFailures
 from barnabas.server.disk_space import DiskSpace
-from barnabas.server.downtime import DowntimeWatch
 from barnabas.server.dynamic_configs import DynamicConfigs
 from barnabas.server.expiry_hold import ExpiryHoldWatch
 from barnabas.server.log_cleaning import LogCleaning
 from barnabas.server.log_moves import LogMoves
+from barnabas.server.periodic import repeat
 from barnabas.server.security import NodeSecurity
 from barnabas.server.slice_errors import SliceErrors
+from barnabas.server.standalone import Standalone
 from barnabas.server.start_directories import StartDirectories
 from barnabas.server.sync_notice import log_syncing
 from barnabas.server.worker_threads import WorkerThreads
-from barnabas.storage.backup_marks import read_mark
-from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.hung_syncs import SYNC_CHECK_MS, HungSyncs
 from barnabas.storage.loading import directory_check
-from barnabas.storage.loading.directory_loading import LogManagerError, OnlyCopy
-from barnabas.storage.loading.recovery import CorruptLogError
+from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
@@ -84,9 +83,9 @@ from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 
 if TYPE_CHECKING:
+    from barnabas.controller.controller import Controller
     from barnabas.net.tls_context import ListenerTls
-    from barnabas.server.cluster_member import ClusterMember
-    from barnabas.server.new_history import NewHistory
+    from barnabas.server.role import Role
     from barnabas.server.tiering import Tiering
     from barnabas.storage.repair.log_repair import LogRepair
 
@@ -95,7 +94,6 @@ _log = logging.getLogger(__name__)
 STOP_DEADLINE_MS = 5_000
 """How long shutdown waits for requests in flight. Parked requests are completed immediately."""
 
-METADATA_TICK_MS = 5_000
 _CERTIFICATE_CHECK_MS = 5_000
 
 
@@ -159,9 +157,7 @@ class Broker:
         self._directory_ids: dict[str, bytes] = {}
         self._logs: LogManager
         self._dynamic: DynamicConfigs
-        self._log_configs: LogConfigs
-        self._controller: MetadataSource
-        self._cluster: ClusterMember | None = None
+        self._made_role: Role | None = None
         self._replicas: ReplicaManager
         self._is_hosting = False
         self._moves: LogMoves
@@ -182,6 +178,15 @@ class Broker:
             threads=threads,
             ahead_bytes_max=self._settings.integer("cold.read.ahead.bytes"),
         )
+
+    @property
+    def _role(self) -> Role:
+        assert self._made_role is not None, "the broker has not been started"
+        return self._made_role
+
+    @property
+    def _controller(self) -> MetadataSource:
+        return self._role.controller
 
     @property
     def addresses(self) -> list[ListenerAddress]:
@@ -250,14 +255,12 @@ class Broker:
             self._listeners[address.name] = listener
             self._bound.append(replace(address, port=listener.port))
 
-    def _load(self, progress: Callable[[RecoveryProgress], None] | None) -> None:
+    def _make_role(self) -> Role:
         settings = self._settings
-        log_dirs = [os.path.abspath(path) for path in settings.log_dirs]
-        metadata_dir = os.path.abspath(settings.text("metadata.log.dir") or log_dirs[0])
         if settings.is_clustered:
             from barnabas.server.cluster_member import ClusterMember  # noqa: PLC0415 - only for clusters
 
-            self._cluster = ClusterMember(
+            return ClusterMember(
                 settings,
                 reactor=self._reactor,
                 clock=self._clock,
@@ -265,9 +268,23 @@ class Broker:
                 run_blocking=self._threads.run,
                 listener_tls=self._listener_tls(),
             )
-            self._routes |= self._cluster.routes
-            progress = partial(self._cluster.keep_alive, progress)
-            metadata_dir = ""
+        return Standalone(
+            settings,
+            reactor=self._reactor,
+            clock=self._clock,
+            entropy=self._entropy,
+            disk=self._disk,
+            steps=self._steps,
+            run_housekeeping=self._threads.run_housekeeping,
+            make_room=self._make_room,
+            on_metadata_failure=lambda *failure: self._failures.metadata_directory_failed(*failure),  # noqa: PLW0108 - set later
+        )
+
+    def _load(self, progress: Callable[[RecoveryProgress], None] | None) -> None:
+        settings = self._settings
+        self._made_role = role = self._make_role()
+        self._routes |= role.routes
+        log_dirs, metadata_dir = [os.path.abspath(path) for path in settings.log_dirs], role.metadata_dir
         self._logs = LogManager(
             disk=self._disk,
             clock=self._clock,
@@ -301,117 +318,59 @@ class Broker:
         roots = list(dict.fromkeys(filter(None, [metadata_dir, *log_dirs])))
         self._expiry_hold = ExpiryHoldWatch(roots, self._logs, disk=self._disk, clock=self._clock)
         self._space.before_startup()
-        if self._cluster is None:
-            self._logs.lock_directories()
+        role.lock(self._logs)
         try:
-            self._start_parts(metadata_dir, progress)
+            advertised = self._advertise()
+            formatted = self._join(advertised)
+            self._recover(formatted, progress)
+            self._host(formatted)
+            self._serve(formatted, advertised)
+            role.serve(self.services)
         except BaseException:
-            if self._cluster is not None:
-                self._cluster.close()
-                self._threads.close()
-                self._logs.registry.group_commit.close_threads()
+            role.close()
+            self._threads.close()
+            self._logs.registry.group_commit.close_threads()
             self._security.close()
             self._logs.release()
             raise
 
-    def _start_parts(self, metadata_dir: str, progress: Callable[[RecoveryProgress], None] | None) -> None:
-        settings, is_durable = self._settings, not self._settings.is_temporary
-        advertised = self._advertise()
+    def _join(self, advertised: dict[str, Endpoint]) -> LogDirs:
+        """Get the metadata and register; return the log directories, which are now formatted."""
         directories = StartDirectories(
-            settings, disk=self._disk, clock=self._clock, entropy=self._entropy, logs=self._logs
+            self._settings, disk=self._disk, clock=self._clock, entropy=self._entropy, logs=self._logs
         )
-        plan = directories.inspect(metadata_dir)
+        plan = directories.inspect(self._role.metadata_dir)
         self._directory_ids = plan.log_dirs.directory_ids
-        node = self._identity(advertised)
-        new_history = None
-        if self._cluster is None:
-            self._controller = controller = self._make_controller(metadata_dir, node)
-            if not plan.is_new:
-                self._controller = controller = self._load_controller(controller, metadata_dir, node)
-                directories.check(plan, controller.image)
-                self._log_configs = LogConfigs(controller.broker_configs, is_durable=is_durable)
-                self._expiry_hold.check()
-                self._logs.free_full_directories()
-            directories.prepare(plan)
-            if is_durable:
-                self._watch_downtime(metadata_dir, controller)
-            deleted_topic_ids = self._start_controller(controller)
-            new_history = self._begin_new_history(controller)
-            self._every(METADATA_TICK_MS, controller.tick)
-            check_ms = self._settings.integer("delegation.token.expiry.check.interval.ms")
-            self._every(check_ms, controller.remove_expired_tokens)
-        else:
-            self._controller = self._cluster.controller
-            plan = self._cluster.join(plan, node, directories, self._logs)
-            directories.prepare(plan)
-            self._cluster.use(self._logs.directories)
-            deleted_topic_ids = self._cluster.controller.deleted_topic_ids
-        formatted = plan.log_dirs
-        self._log_configs = LogConfigs(self._controller.broker_configs, is_durable=is_durable)
+        return self._role.join(plan, self._identity(advertised), directories, self._logs)
+
+    def _make_room(self) -> None:
+        """Apply retention in the directories that are too full to start."""
+        self._expiry_hold.check()
+        self._logs.free_full_directories()
+
+    @cached_property
+    def _log_configs(self) -> LogConfigs:
+        return LogConfigs(self._controller.broker_configs, is_durable=not self._settings.is_temporary)
+
+    def _recover(self, formatted: LogDirs, progress: Callable[[RecoveryProgress], None] | None) -> None:
+        """Open the logs, and recover those that were not closed cleanly."""
+
+        def report(recovered: RecoveryProgress) -> None:
+            if progress is not None:
+                progress(recovered)
+            self._role.keep_alive()
+
         image = self._controller.image
-        log_syncing(settings, self._controller.broker_configs(), image)
+        log_syncing(self._settings, self._controller.broker_configs(), image)
         warn_of_invalid(image, image.configs, self._controller.broker_configs())
-        self._logs.start(progress)
+        self._logs.start(report)
         self._expiry_hold.check()
         # Only now, so that a clean shutdown marker never belongs to an older run than the lock file.
         directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
-        self._host(formatted, deleted_topic_ids)
-        self._serve(formatted, advertised)
-        if new_history is not None:
-            new_history.finish(self.services)
-        if self._cluster is not None:
-            self._cluster.serve()
 
-    def _load_controller(self, controller: Controller, metadata_dir: str, node: NodeIdentity) -> Controller:
-        """Replay the metadata log. After a repair, a new controller replays it again."""
-        bootstrap = read_bootstrap_checkpoint(self._disk, metadata_dir)
-        try:
-            controller.load(bootstrap)
-        except MetadataError as error:
-            may_repair = isinstance(error.__cause__, CorruptLogError) and self._logs.registry.config.repairs
-            if not (may_repair and controller.log.repair()):
-                raise
-            controller = self._make_controller(metadata_dir, node)
-            controller.load(bootstrap)
-        return controller
-
-    def _watch_downtime(self, metadata_dir: str, controller: Controller) -> None:
-        downtime = DowntimeWatch(
-            metadata_dir, disk=self._disk, clock=self._clock, run_blocking=self._threads.run_housekeeping
-        )
-        downtime.begin(controller.log.last_timestamp)
-        self._every(CHECK_INTERVAL_MS, downtime.check)
-
-    def _start_controller(self, controller: Controller) -> set[bytes]:
-        """Start a standalone broker's controller; return the ids of topics that its log shows as deleted."""
-        before = controller.image.brokers.get(self._settings.node_id)
-        online = (one.path for one in self._logs.directories if one.online)
-        replayed = controller.start(
-            logs_are_clean=all(self._disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in online),
-            follows_own_run=not self._logs.foreign_roots,
-        )
-        self._logs.only_copy = OnlyCopy(
-            last_run=before.broker_epoch if before else None,
-            run=controller.broker_epoch,
-            had_log=lambda key: controller.image.partition(*key) is not None,
-            deleted_topic_ids=replayed.topic_ids_deleted,
-        )
-        return replayed.topic_ids_deleted
-
-    def _begin_new_history(self, controller: Controller) -> NewHistory | None:
-        """If a directory is a copy of a backup, move past the numbers that were used after that backup."""
-        marks = {root: mark for root in self._directory_ids if (mark := read_mark(self._disk, root))}
-        if not marks:
-            return None
-        from barnabas.server.new_history import NewHistory  # noqa: PLC0415 - it imports the coordinators
-
-        new_history = NewHistory(marks, disk=self._disk, clock=self._clock, reactor=self._reactor)
-        new_history.raise_numbers(controller, self._settings.node_id)
-        return new_history
-
-    def _host(self, formatted: LogDirs, deleted_topic_ids: set[bytes]) -> None:
+    def _host(self, formatted: LogDirs) -> None:
         """Start the components that need both logs and metadata: moves, replicas, configs, compaction."""
-        settings = self._settings
+        settings, role = self._settings, self._role
         self._moves = LogMoves(
             self._logs,
             clock=self._clock,
@@ -427,7 +386,7 @@ class Broker:
         self._dynamic = DynamicConfigs(
             settings,
             wall_ms=self._clock.wall_ms,
-            renew_outbound_tls=self._cluster.renew_tls if self._cluster else None,
+            renew_outbound_tls=role.renew_tls,
             reactor=self._reactor,
             listeners=self._listeners,
             logs=self._logs,
@@ -449,14 +408,8 @@ class Broker:
             defer=self._reactor.defer,
             call_promptly=self._reactor.call_promptly,
         )
-        if self._cluster is None:
-            assert isinstance(self._controller, Controller)
-            self._controller.before_new_partitions = self._replicas.partitions.release_names
-            self._replicas.partitions.directory_ids = frozenset(formatted.directory_ids.values())
-        else:
-            self._cluster.set_misfits_aside(self._logs)
-            self._cluster.replicate(self._replicas)
-        self._replicas.partitions.deleted_topic_ids = deleted_topic_ids
+        role.host(self._replicas, self._logs, formatted)
+        self._replicas.partitions.deleted_topic_ids = role.deleted_topic_ids
         self._is_hosting = True
         self._replicas.start()
         commits = self._logs.registry.group_commit
@@ -476,16 +429,14 @@ class Broker:
             entropy=self._entropy,
             disk=self._disk,
             run_blocking=self._threads.run,
-            isr_source=self._cluster.isr_source if self._cluster else None,
+            isr_source=role.isr_source,
         )
         self._cleaning.start()
         self._controller.subscribe(self._metadata_changed)
         self._logs.registry.on_damage = lambda log: self._repair.start(
             TopicPartition(log.topic, log.partition)
         )
-        if self._cluster and self._cluster.replication:
-            self._cluster.controller.membership.on_directories_known = self._moves.report_all_directories
-            self._cluster.replication.repair_damaged(self._logs, self._moves.report_directories, self._repair)
+        role.watch_replicas(self._logs, self._moves, lambda: self._repair)
         if self._logs.registry.repairable():
             self._repair.start()
         self._moves.report_all_directories()
@@ -500,7 +451,7 @@ class Broker:
 
     def _serve(self, formatted: LogDirs, advertised: dict[str, Endpoint]) -> None:
         """Build the handlers' services; start tiering, ACLs, quotas, the admin socket and periodic tasks."""
-        settings, cluster = self._settings, self._cluster
+        settings, role = self._settings, self._role
         coordinators = self.coordinators = Coordinators(
             settings,
             current_settings=self._dynamic.current,
@@ -524,18 +475,16 @@ class Broker:
             timeline=self._clock,
             image=self._controller.image,
             controller=cast("Controller", self._controller),
-            peers=cluster.peers if cluster else None,
-            replication=cluster.replication if cluster else None,
+            peers=role.peers,
+            replication=role.replication,
             replicas=self._replicas,
             logs=self._logs,
             fetches=FetchService(
                 self._replicas,
                 clock=self._clock,
                 call_soon=self._reactor.call_at_turn_end,
-                is_throttled=cluster.replication.leader_throttle.holds_back
-                if cluster and cluster.replication
-                else None,
-                select_replica=cluster.select_replica if cluster else None,
+                is_throttled=role.replication.leader_throttle.holds_back if role.replication else None,
+                select_replica=role.select_replica,
                 verifies_all=settings.boolean("fetch.verify.crc"),
                 keeps_client=partial(is_in_rack, self._controller.image, settings.node_id),
             ),
@@ -547,7 +496,7 @@ class Broker:
                 slots=settings.integer("max.incremental.fetch.session.cache.slots"), entropy=self._entropy
             ),
             settings=configs.handler_settings(self._dynamic.current()),
-            advertised_apis=self._advertised_apis(),
+            advertised_apis=role.advertised_apis,
             release=settings.kafka_release,
             unlimited_listeners=self._unlimited_listeners(),
             advertised=advertised,
@@ -578,14 +527,10 @@ class Broker:
         self._schedule_periodic_tasks()
         coordinators.load_soon()
 
-    def _advertised_apis(self) -> Mapping[int, range]:
-        if self._cluster is not None:
-            return self._cluster.advertised_apis
-        return {key: route.advertised for key, route in ROUTES.items()}
-
     def _unlimited_listeners(self) -> frozenset[str]:
         """Return the listeners that brokers use, which `compatibility.kafka.version` does not limit."""
-        return frozenset([self._cluster.peers.connector.listener] if self._cluster else ())
+        peers = self._role.peers
+        return frozenset([peers.connector.listener] if peers else ())
 
     def _unreserved_producer_ids(self) -> set[int]:
         next_id, logs = self._controller.image.next_producer_id, self._logs.registry.logs.values()
@@ -601,23 +546,6 @@ class Broker:
             rack=settings.text("broker.rack"),
             static_configs=settings.static_values,
             provided_configs=settings.provided,
-        )
-
-    def _make_controller(self, metadata_dir: str, node: NodeIdentity) -> Controller:
-        settings = self._settings
-        return Controller(
-            steps=self._steps,
-            ignores_case=any(directory.ignores_case for directory in self._logs.directories),
-            log=MetadataLog(
-                directory=self._metadata_directory(metadata_dir),
-                node_id=settings.node_id,
-                clock=self._clock,
-                entropy=self._entropy,
-                config=configs.metadata_log_config(settings),
-            ),
-            node=node,
-            clock=self._clock,
-            entropy=self._entropy,
         )
 
     def _start_tiering(self, directory: str) -> None:
@@ -663,7 +591,7 @@ class Broker:
 
     def login_problems(self) -> list[str]:
         """Return why logins to other nodes will fail until an operator acts. Thread-safe, also at startup."""
-        return self._cluster.login_problems() if self._cluster else []
+        return self._made_role.login_problems() if self._made_role else []
 
     @property
     def local_socket_path(self) -> str:
@@ -684,12 +612,6 @@ class Broker:
             )
         return advertised
 
-    def _metadata_directory(self, path: str) -> LogDirectory:
-        for directory in self._logs.directories:
-            if directory.path == path:
-                return directory
-        return LogDirectory(self._disk, path, self._failures.metadata_directory_failed)
-
     # Callbacks between components -----------------------------------------------------------------
 
     def _log_config(self, topic: str) -> LogConfig:
@@ -701,8 +623,8 @@ class Broker:
 
     def _metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._replicas.apply_delta(delta, image)
-        if self._cluster and self._cluster.replication:
-            self._moves.report_directories(self._cluster.replication.metadata_changed(delta))
+        if blocked_or_freed := self._role.metadata_changed(delta):
+            self._moves.report_directories(blocked_or_freed)
         self._dynamic.changed(delta, self._reactor.call_soon)
         self._space.metadata_changed(delta)
         if delta.configs_changed:
@@ -730,13 +652,14 @@ class Broker:
     # Periodic tasks ------------------------------------------------------------------------------
 
     def _schedule_periodic_tasks(self) -> None:
+        every = partial(repeat, self._reactor.call_later)
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
-        self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
-        self._every(CHECK_INTERVAL_MS, self._clock.check)
-        self._every(CHECK_INTERVAL_MS, self._expiry_hold.check)
+        every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
+        every(CHECK_INTERVAL_MS, self._clock.check)
+        every(CHECK_INTERVAL_MS, self._expiry_hold.check)
         self._expiry_hold.survey()
-        self._every(SYNC_CHECK_MS, HungSyncs(self._logs.directories).check)
-        self._every(WATCH_INTERVAL_MS, self._watch_transfers)
+        every(SYNC_CHECK_MS, HungSyncs(self._logs.directories).check)
+        every(WATCH_INTERVAL_MS, self._watch_transfers)
         self._space.start(self._replicas.partitions)
         self._logs.steps = self._steps
         self._run_log_tasks()
@@ -762,13 +685,6 @@ class Broker:
             if problem not in logged:
                 _log.warning("%s", problem)
 
-    def _every(self, interval_ms: int, task: Callable[[], None]) -> None:
-        def run() -> None:
-            self._reactor.call_later(interval_ms, run)
-            task()
-
-        self._reactor.call_later(interval_ms, run)
-
     def _run_log_tasks(self) -> None:
         now_ms = self._clock.monotonic_ms()
         wait_ms = 1000  # after an error, such as a shortage of memory, which the event loop logs
@@ -789,7 +705,7 @@ class Broker:
             self._reactor.run()
         finally:
             clean = self._shut_down()
-        return clean and not (self._cluster and self._cluster.failure)
+        return clean and not self._role.failure
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
         """Schedule a callback on the broker's thread. Call it from that thread, or before `run`."""
@@ -802,14 +718,13 @@ class Broker:
             now: do not wait for requests in flight.
         """
         stop = partial(self._reactor.stop, 0 if now else STOP_DEADLINE_MS)
-        if now or self._cluster is None:
+        if now or self._made_role is None:
             stop()
         else:
-            self._reactor.call_soon_threadsafe(partial(self._cluster.leave, stop))
+            self._made_role.leave(stop)
 
     def _shut_down(self) -> bool:
-        if self._cluster is not None:
-            self._cluster.close()
+        self._role.close()
         self._request_log.close()
         self._moves.close()
         self._security.close()

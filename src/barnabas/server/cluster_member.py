@@ -30,7 +30,7 @@ from barnabas.config.settings import Settings
 from barnabas.controller.node_records import NodeIdentity
 from barnabas.fetch.reader import SelectReplica
 from barnabas.handlers.forwarding import AdvertisedApis, forwarded_routes
-from barnabas.metadata.formatting import LogDirsPlan
+from barnabas.metadata.formatting import LogDirs, LogDirsPlan
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.takeover import tiered_topics
 from barnabas.net.contracts import Timer
@@ -43,13 +43,16 @@ from barnabas.server.peer_security import PeerSecurity
 from barnabas.server.start_directories import StartDirectories
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
 from barnabas.storage.loading.directory_check import new_incarnation_id
-from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.worker import RunBlocking, run_inline
 
 if TYPE_CHECKING:
+    from barnabas.handlers.services import Services
+    from barnabas.metadata.image import MetadataDelta
     from barnabas.net.tls_context import ListenerTls
+    from barnabas.server.log_moves import LogMoves
+    from barnabas.storage.repair.log_repair import LogRepair
 
 _log = logging.getLogger(__name__)
 
@@ -57,14 +60,12 @@ _LOGIN_CHECK_MS: Final = 1000
 
 
 class ClusterMember:
-    """Joins a broker to its cluster, and owns its links to the controllers and the other brokers.
+    """The `Role` of a broker with `process.roles=broker`. It owns the links to controllers and other brokers.
 
-    Used with `process.roles=broker`. The startup steps raise MetadataError.
-
-    Attributes:
-        routes: the API routes that forward to the controller instead of being served locally.
-        failure: why the broker cannot stay in the cluster; None while it can.
+    The startup steps raise MetadataError.
     """
+
+    metadata_dir = ""
 
     def __init__(
         self,
@@ -115,13 +116,15 @@ class ClusterMember:
         if settings.text("replica.selector.class"):
             self.select_replica = partial(select_in_rack, self.controller.image)
 
+    @property
+    def deleted_topic_ids(self) -> set[bytes]:
+        return self.controller.deleted_topic_ids
+
     def renew_tls(self, settings: Settings) -> None:
-        """Reload the certificates for new outbound connections. Call it after the listeners have done so."""
         for security in self._security:
             security.renew_tls(settings)
 
     def login_problems(self) -> list[str]:
-        """Return why logins to other nodes will fail until an operator acts. Thread-safe."""
         logins = (security.current.credentials for security in self._security)
         return list(dict.fromkeys(problem for one in logins if one and (problem := one.problem())))
 
@@ -150,7 +153,19 @@ class ClusterMember:
             setup_timeout_ms=settings.integer("socket.connection.setup.timeout.ms"),
         )
 
+    def lock(self, logs: LogManager) -> None:
+        """Leave that to `join`, because locking creates the directories."""
+
     def join(
+        self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
+    ) -> LogDirs:
+        plan = self._register(plan, node, directories, logs)
+        directories.prepare(plan)
+        self._write_last_run(logs.directories)
+        self.controller.subscribe(lambda *_: self._write_last_run())
+        return plan.log_dirs
+
+    def _register(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
     ) -> LogDirsPlan:
         """Catch up on the metadata, check for data loss and register; return `plan` with the cluster id."""
@@ -267,21 +282,12 @@ class ClusterMember:
         epoch = own.broker_epoch if own else -1
         self._last_run.write(self._incarnations, epoch, observer.position, lead=self._lead, now_in=now_in)
 
-    def use(self, directories: Iterable[LogDirectory]) -> None:
-        """Write `.barnabas-last-run` to the formatted directories, now and after each metadata change."""
-        self._write_last_run(directories)
-        self.controller.subscribe(lambda *_: self._write_last_run())
-
-    def keep_alive(
-        self, report: Callable[[RecoveryProgress], None] | None, progress: RecoveryProgress
-    ) -> None:
-        """Report recovery progress, and run one event loop iteration so that heartbeats continue."""
-        if report is not None:
-            report(progress)
+    def keep_alive(self) -> None:
+        """Run one event loop iteration, so that heartbeats continue."""
         self._reactor.call_soon(lambda: None)
         self._reactor.run_turn()
 
-    def set_misfits_aside(self, logs: LogManager) -> None:
+    def _set_misfits_aside(self, logs: LogManager) -> None:
         """Rename to `-stray` the logs that end past their recovery point, to replicate them again.
 
         They may be another partition's, which leader epochs would not reveal. A log stays if the partition
@@ -298,13 +304,25 @@ class ClusterMember:
             if known and known.leader >= 0 and node_id not in (*known.isr, *known.eligible_leader_replicas):
                 logs.registry.set_aside(*key)
 
-    def replicate(self, replicas: ReplicaManager) -> None:
+    def host(self, replicas: ReplicaManager, logs: LogManager, formatted: LogDirs) -> None:
         """Set up ISR management and follower fetchers for `replicas`."""
+        del formatted
+        self._set_misfits_aside(logs)
         self.replication = Replication(self.controller, self.peers, replicas, self._settings, self._clock)
         self._reactor.add_stopping_hook(self.replication.fetchers.close)
 
-    def serve(self) -> None:
+    def watch_replicas(self, logs: LogManager, moves: LogMoves, repair: Callable[[], LogRepair]) -> None:
+        assert self.replication is not None
+        self.controller.membership.on_directories_known = moves.report_all_directories
+        self.replication.repair_damaged(logs, moves.report_directories, repair())
+
+    def metadata_changed(self, delta: MetadataDelta) -> Iterable[tuple[bytes, int]]:
+        assert self.replication is not None
+        return self.replication.metadata_changed(delta)
+
+    def serve(self, services: Services) -> None:
         """Start accepting client connections, and run the event loop until the broker is unfenced."""
+        del services
         membership = self.controller.membership
         self._reactor.admit_connections(True)
         # The controller does not elect a replica whose directory appears offline, and would not retry.
@@ -315,6 +333,9 @@ class ClusterMember:
 
     def leave(self, stop: Callable[[], None]) -> None:
         """Do a controlled shutdown, if enabled and serving, then call `stop`."""
+        self._reactor.call_soon_threadsafe(partial(self._leave, stop))
+
+    def _leave(self, stop: Callable[[], None]) -> None:
         if self._is_serving and self._settings.boolean("controlled.shutdown.enable"):
             self.controller.membership.leave(stop)
         else:

@@ -36,9 +36,10 @@ from barnabas.net.listener import ListenError
 from barnabas.net.reactor import Reactor
 from barnabas.protocol import frames, messages
 from barnabas.server import component_configs as configs
-from barnabas.server.broker import METADATA_TICK_MS, STOP_DEADLINE_MS, StartError
+from barnabas.server.broker import STOP_DEADLINE_MS, StartError
 from barnabas.server.hidden_settings import warn_of_hidden
 from barnabas.server.security import restrict
+from barnabas.server.standalone import METADATA_TICK_MS
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.timing.timer_wheel import TimerWheel

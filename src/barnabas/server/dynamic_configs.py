@@ -73,7 +73,7 @@ class DynamicConfigs:
         controller: MetadataSource,
         directory_ids: Mapping[str, bytes],
         wall_ms: Callable[[], int | None] = lambda: None,
-        renew_outbound_tls: Callable[[Settings], None] | None,
+        renew_outbound_tls: Callable[[Settings], None],
     ) -> None:
         self._renew_outbound_tls = renew_outbound_tls
         self._wall_ms = wall_ms
@@ -211,8 +211,7 @@ class DynamicConfigs:
                 if at_startup:
                     require_truststore(self._settings, address, tls.config)
                 _log.error("%s; the listener keeps its previous TLS configuration", error)
-        if self._renew_outbound_tls is not None:
-            self._renew_outbound_tls(now)
+        self._renew_outbound_tls(now)
 
     def _with_valid_certificate(self, listener: str, static: ListenerTls, stored: TlsConfig) -> TlsConfig:
         """Return `stored`, but with a valid static key store if its own certificate has expired.
