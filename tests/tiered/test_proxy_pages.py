@@ -72,3 +72,13 @@ def test_the_other_stores_prove_absence_with_their_error_codes(scheme, code):
         with pytest.raises(MissingObjectError):
             store.get("absent")
         assert_retriable(lambda: store.get("other"))
+
+
+@pytest.mark.parametrize("response", [(404, b""), (403, b"<Error><Code>AccessDenied</Code></Error>")])
+def test_a_listing_proves_that_a_segment_has_no_batches_file(s3, stored, tmp_path, response):
+    other = SEGMENT._replace(nonce=8)
+    stored.put(other, "chunk", b"records")
+    with proxy_of(s3, lambda _, path: path.endswith(BATCHES_NAME) and response) as proxied:
+        objects = PartitionObjects(proxied.store(tmp_path.name), "p/")
+        assert objects.recent_batches(other) == b""
+        assert_retriable(lambda: objects.recent_batches(SEGMENT))

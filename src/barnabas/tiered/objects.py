@@ -76,11 +76,15 @@ class PartitionObjects:
 
         The content has its own checksum.
         """
+        key, sizes = self.key(segment, BATCHES_NAME), self._store.sizes(self.key(segment, ""))
+        if sizes and BATCHES_NAME not in sizes:  # not every store has an error code for a missing object
+            return b""
         try:
-            content = self._store.get(self.key(segment, BATCHES_NAME))
+            content = self._store.get(key)
         except MissingObjectError:
             return b""
-        self._check_origin(self.key(segment, BATCHES_NAME), content)
+        if sizes.get(BATCHES_NAME) != len(content):
+            self._check_origin(key, content)
         return bytes(content)
 
     def index(self, segment: RemoteSegment) -> SegmentIndex:
