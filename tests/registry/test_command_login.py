@@ -109,6 +109,7 @@ def test_the_kafka_login_leaves_the_machine_only_over_tls(scheme, is_sent):
         ({"basic.auth.credentials.source": "SASL_INHERIT"}, "needs a login with PLAIN or SCRAM"),
         ({"bearer.auth.credentials.source": "CUSTOM"}, "must be STATIC_TOKEN"),
         ({"bearer.auth.token": "hush\\nhush"}, "malformed"),
+        ({"schema.registry.url": "http://ann:hush/@127.0.0.1:1"}, "schema.registry.url must"),
     ],
 )
 def test_an_unusable_login_is_explained_without_its_secret(tmp_path, properties, message):
@@ -144,3 +145,18 @@ def test_one_file_logs_in_to_a_broker_and_to_its_registry(tmp_path):
             result = CliRunner().invoke(root, line, input="42\n", env=environment, catch_exceptions=False)
             assert result.exit_code == 0, result.output
             assert printed in result.stdout
+
+
+def test_the_login_can_be_in_the_files_url(tmp_path):
+    with serving(respond) as server:
+        urls = f"http://bob:other@127.0.0.1:1,{server.url.replace('//', '//ann:hus%68@')}"
+        result, logins = run(server, tmp_path, {"schema.registry.url": urls})
+    assert (result.exit_code, logins) == (0, {BASIC})
+
+
+def test_a_login_in_the_argument_overrides_one_that_cannot_be_used(tmp_path):
+    with serving(respond) as server:
+        url = server.url.replace("//", "//ann:hush@")
+        properties = {"bearer.auth.credentials.source": "CUSTOM"}
+        result, logins = run(server, tmp_path, properties, "--schema-registry", url)
+    assert (result.exit_code, logins) == (0, {BASIC})

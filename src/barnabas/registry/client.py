@@ -7,14 +7,14 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote
 
 from barnabas.base.text import decode_text
 from barnabas.registry import serde
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.formats import EXACT, Parsed, Parser, Style
 from barnabas.registry.limits import RESPONSE_BYTES_MAX
-from barnabas.registry.login import RegistryLogin, registry_url
+from barnabas.registry.login import RegistryLogin, login_in, registry_url
 from barnabas.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema, member, resolve
 from barnabas.security import http_client
 from barnabas.security.errors import AuthenticationError
@@ -40,9 +40,8 @@ class RegistryClient:
         self._url = f"{parts.scheme}://{self._address}{parts.path.rstrip('/')}"
         self._timeout_s = timeout_s
         self._login = login or RegistryLogin()
-        if parts.username is not None:
-            headers = http_client.basic_login(unquote(f"{parts.username}:{parts.password or ''}"))
-            self._login = RegistryLogin(headers=headers.copy, tls=self._login.tls)
+        if headers := login_in(parts):
+            self._login = RegistryLogin(headers=headers, tls=self._login.tls)
         self._parser = Parser()
         self._bundle = lru_cache(_BUNDLES_MAX)(self._fetch_bundle)
         self._outage = (0.0, "")

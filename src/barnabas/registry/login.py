@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Final
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import SplitResult, unquote, urlsplit
 
 from barnabas.security.client_tls import client_tls, provider_tls
 from barnabas.security.errors import SecurityConfigError
@@ -47,6 +47,13 @@ def registry_url(text: str) -> SplitResult:
     return url
 
 
+def login_in(url: SplitResult) -> Headers | None:
+    """Return the login of USER:PASSWORD@ in a URL."""
+    if url.username is None:
+        return None
+    return basic_login(unquote(f"{url.username}:{url.password or ''}")).copy
+
+
 def registry_login(
     url: SplitResult, properties: Mapping[str, str], kafka: Credentials | None, brokers: Collection[str]
 ) -> RegistryLogin:
@@ -56,12 +63,18 @@ def registry_login(
         properties: without the prefix `schema.registry.`. If they have a `url`, they apply only to it.
         kafka, brokers: the command's Kafka login, and the hosts that it is meant for.
     """
-    named = [registry_url(one) for one in properties.get("url", "").replace(",", " ").split()]
-    if named and _origin(url) not in map(_origin, named):
+    try:
+        named = [registry_url(one) for one in properties.get("url", "").replace(",", " ").split()]
+    except ValueError:  # its text can quote a part of a password
+        raise SecurityConfigError(
+            "schema.registry.url must list http or https URLs, with any password percent-encoded"
+        ) from None
+    listed = next((one for one in named if _origin(one) == _origin(url)), None)
+    if named and listed is None:
         properties = {}
     has_tls = url.scheme == "https" and any(key.startswith("ssl.") for key in properties)
     tls = client_tls(properties.get) if has_tls else None
-    if headers := _configured(properties, kafka):
+    if headers := login_in(url) or _configured(properties, kafka) or (listed and login_in(listed)):
         return RegistryLogin(headers=headers, tls=tls)
     host = _host(url.hostname or "")
     # Plain HTTP would expose a password that TLS or SCRAM protects on its way to the broker.
