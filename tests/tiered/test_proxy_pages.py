@@ -82,3 +82,9 @@ def test_a_listing_proves_that_a_segment_has_no_batches_file(s3, stored, tmp_pat
         objects = PartitionObjects(proxied.store(tmp_path.name), "p/")
         assert objects.recent_batches(other) == b""
         assert_retriable(lambda: objects.recent_batches(SEGMENT))
+
+
+def test_a_page_does_not_pass_for_a_commit_that_another_leader_has_made(s3, stored, tmp_path):
+    with proxy_of(s3, lambda method, _: method == "PUT" and PAGES["HTML"]) as proxied:
+        objects = PartitionObjects(proxied.store(tmp_path.name), "p/")
+        assert_retriable(lambda: objects.commit(Manifest(1, segments=(SEGMENT._replace(nonce=8),))))

@@ -120,11 +120,15 @@ class PartitionObjects:
         Raises:
             ObjectExistsError: another writer came first.
         """
-        self._store.put(self._manifest_key(manifest.sequence), manifest.encode(), exclusive=True)
+        key, content = self._manifest_key(manifest.sequence), manifest.encode()
+        self._store.put(key, content, exclusive=True)
         names = self._store.children(f"{self.prefix}manifests/")
         # The write also succeeds if a manifest with this number was already superseded and deleted.
         if _newest(names) != manifest.sequence:
-            raise ObjectExistsError(f"{self._manifest_key(manifest.sequence)} is superseded")
+            raise ObjectExistsError(f"{key} is superseded")
+        # A proxy's page passes for a successful write, so the listed manifest may be another leader's.
+        if bytes(self._store.get(key)) != content:
+            raise StoreError(f"{key} was not read as it was written: {NOT_THE_STORE}")
         for name in names:
             found = MANIFEST_NAME.match(name)  # includes the temporary files of a directory store
             if found and int(found[1]) <= manifest.sequence - _MANIFESTS_KEPT:
