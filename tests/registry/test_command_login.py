@@ -1,6 +1,7 @@
 """Commands take a registry's login from --command-config, and send it only where it belongs."""
 
 import json
+import re
 import ssl
 from base64 import b64encode
 
@@ -69,6 +70,10 @@ def run(server, tmp_path, properties, *arguments, path=""):
         (KAFKA, "", BASIC),
         (OAUTH, "-b 127.0.0.1:1", "Bearer issued"),
         (KAFKA, "-b broker.invalid:1", None),
+        (KAFKA | {"bootstrap.servers": "broker.invalid:1"}, "", None),
+        (KAFKA | {"metadata.broker.list": "sasl_ssl://broker.invalid"}, "", None),
+        (KAFKA | {"bootstrap.servers": "broker.invalid:1"}, "-b 127.0.0.1:1", BASIC),
+        (KAFKA | {"bootstrap.servers": "SASL_SSL://127.0.0.1:1"}, "", BASIC),
         (OAUTH, "-b broker.invalid:1", None),
         (KAFKA | {"basic.auth.credentials.source": "SASL_INHERIT"}, "-b broker.invalid:1", BASIC),
         (
@@ -82,7 +87,8 @@ def test_the_login_goes_only_to_the_registry_that_it_is_for(tmp_path, properties
     with serving(respond) as server:
         result, logins = run(server, tmp_path, properties, *arguments.split())
     assert (result.exit_code, logins) == ((0, {sent}) if sent else (1, set()))
-    assert "not used" not in result.output
+    unused = properties.keys() & {"bootstrap.servers", "metadata.broker.list"}
+    assert re.findall("not used: (.*)", result.output) == list(unused)
     assert sent or "--command-config" in result.output
 
 

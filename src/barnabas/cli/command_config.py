@@ -14,15 +14,17 @@ from barnabas.security.errors import SecurityConfigError
 Command = TypeVar("Command", bound=Callable[..., Any])
 
 _REGISTRY_PREFIX = "schema.registry."
+_BROKER_KEYS = ("bootstrap.servers", "metadata.broker.list")
 _KEY_PREFIXES = (
     "security.", "ssl.", "sasl.", "client.", "config.providers", "enable.ssl.", "enable.sasl.", "https.ca.",
-    "basic.auth.", "bearer.auth.", _REGISTRY_PREFIX,
+    "basic.auth.", "bearer.auth.", _REGISTRY_PREFIX, *_BROKER_KEYS,
 )  # fmt: skip
 _REGISTRY_KEY = (
     r"schema\.registry\.(url|ssl\..+)|(schema\.registry\.)?(basic\.auth\.(credentials\.source|user\.info)"
     r"|bearer\.auth\.(credentials\.source|token|issuer\.endpoint\.url|client\.(id|secret)|scope"
     r"|logical\.cluster|identity\.pool\.id))"
 )
+_LOOPBACK_ADDRESS = r"(?i)(^|[,/\s])(localhost|127(\.\d+){3}|\[::1\])($|[,:\s])"
 _TEXTS = f"{__name__}.texts"
 _OVERRIDES = f"{__name__}.overrides"
 
@@ -63,6 +65,21 @@ def registry_properties() -> dict[str, str]:
         }
     except SettingsError as error:
         raise click.BadParameter(str(error), param_hint="--command-config") from None
+
+
+def login_hosts() -> list[str]:
+    """Return the hosts that the Kafka login is meant for: those of --bootstrap-server.
+
+    Its default does not count if the file names only other brokers.
+    """
+    context = click.get_current_context(silent=True)
+    if context is None:
+        return []
+    hosts = [host for host, _ in context.params.get("bootstrap_server", ())]
+    texts: Mapping[str, str] = context.meta.get(_TEXTS, {})
+    named = ",".join(texts[key] for key in _BROKER_KEYS if key in texts)
+    is_default = context.get_parameter_source("bootstrap_server") is click.core.ParameterSource.DEFAULT
+    return [] if is_default and named and not re.search(_LOOPBACK_ADDRESS, named) else hosts
 
 
 def override_properties(context: click.Context, properties: Mapping[str, str]) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import click
 
 from barnabas.base.text import NotTextError, decode_text
-from barnabas.cli.command_config import client_options, registry_properties
+from barnabas.cli.command_config import client_options, login_hosts, registry_properties
 from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord
 from barnabas.cli.root import CommandFailed
@@ -141,8 +141,7 @@ def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> "Regi
         parts = registry_url(url)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--schema-registry") from None
-    context, security = click.get_current_context(silent=True), client_options().get("security")
-    brokers = [host for host, _ in context.params.get("bootstrap_server", ())] if context else []
+    security, brokers = client_options().get("security"), login_hosts()
     try:
         login = registry_login(parts, registry_properties(), security and security.credentials, brokers)
     except ValueError as error:
