@@ -2,7 +2,9 @@
 
 import json
 import threading
+import time
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
@@ -140,6 +142,27 @@ def test_an_opaque_token_is_kept_only_if_the_response_gives_its_lifetime(expires
         credentials = security_of(server).credentials
         assert [credentials.token(), credentials.token()] == ["t", "t"]
         assert len(server.requests) == (1 if is_kept else 2)
+
+
+def test_a_token_expires_in_time_after_the_clock_is_set_back(monkeypatch):
+    monkeypatch.setattr(token_endpoint, "start_thread", lambda *_: None)
+    clock = SimpleNamespace(time=lambda: wall_s, monotonic=lambda: monotonic_s)
+    monkeypatch.setattr(token_endpoint, "time", clock)
+    wall_s, monotonic_s = time.time(), 0
+    keeper = TokenKeeper(lambda: (f"of {monotonic_s}", 100))
+    assert keeper.token() == "of 0"
+    wall_s, monotonic_s = wall_s - 86400, 100
+    assert keeper.token() == "of 100"
+    wall_s, monotonic_s = wall_s + 100, 101  # a suspend
+    assert keeper.token() == "of 101"
+
+
+def test_a_token_is_kept_although_our_clock_is_ahead_of_its_expiry(logins):
+    response = {"access_token": logins.provider.token("alice", exp=time.time() - 3600), "expires_in": 300}
+    with serving(lambda _: (200, json.dumps(response))) as server:
+        credentials = security_of(server).credentials
+        assert credentials.token() == credentials.token()
+        assert len(server.requests) == 1
 
 
 @pytest.mark.slow

@@ -28,6 +28,7 @@ _RENEWAL_SHARE: Final = 0.5
 _FRESH_S: Final = 5
 """A broker that rejects so new a token would reject the next one too."""
 _CHECK_S: Final = 1
+_CLOCK_STEP_S: Final = 1
 _BACKOFF_S_MIN: Final = 1
 _BACKOFF_S_MAX: Final = 30
 _BUSY_STATUSES: Final = (408, 429)
@@ -75,13 +76,29 @@ def _lifetime_s(response: dict[str, Any]) -> float:
         lifetimes_s.append(float(response["expires_in"]))
     with suppress(*_MALFORMED):
         claims = json.loads(urlsafe_b64decode(str(response["access_token"]).split(".")[1] + "=="))
-        lifetimes_s.append(float(claims["exp"]) - time.time())
+        if (left_s := float(claims["exp"]) - time.time()) > 0:  # or else our clock is ahead
+            lifetimes_s.append(left_s)
     return min(filter(math.isfinite, lifetimes_s), default=0)
+
+
+class _ForwardClock:
+    """The system's clock without its steps back. The monotonic clock alone would miss a suspend."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._offset_s, self._skipped_s = time.time() - time.monotonic(), 0.0
+
+    def __call__(self) -> float:
+        with self._lock:
+            offset_s = time.time() - time.monotonic()
+            if abs(step_s := offset_s - self._offset_s) > _CLOCK_STEP_S:
+                self._offset_s, self._skipped_s = offset_s, self._skipped_s + max(0, step_s)
+            return time.monotonic() + self._skipped_s
 
 
 @dataclass(slots=True)
 class _Kept:
-    """A token and its times, which go by the system's clock, because that also runs during a suspend."""
+    """A token and its times on the keeper's clock."""
 
     token: str = field(default="", repr=False)
     received_s: float = 0
@@ -97,9 +114,9 @@ class TokenKeeper:
     """
 
     def __init__(
-        self, request: Callable[[], tuple[str, float]], now_s: Callable[[], float] = time.time
+        self, request: Callable[[], tuple[str, float]], now_s: Callable[[], float] | None = None
     ) -> None:
-        self._request, self._now_s = request, now_s
+        self._request, self._now_s = request, now_s or _ForwardClock()
         self._requesting = threading.Lock()
         self._kept = _Kept()
         self._thread: threading.Thread | None = None
