@@ -161,6 +161,7 @@ def test_no_value_is_changed_except_by_the_escapes_of_kcat(value):
     [
         "ssl.key.password=a\\\\b",
         "ssl.ca.location=ca.pem\nsasl.jaas.config=a\\\\b",
+        "ssl.ca.location=ca.pem\nssl.enabled.protocols=TLSv1.3\nssl.key.password=a\\\\b",
         "sasl.password = a\\\\b",
         "sasl.password=a\\\n  b",
     ],
@@ -169,8 +170,9 @@ def test_a_file_for_java_keeps_its_escapes(text):
     assert in_java_syntax(text) == text
 
 
-def test_keys_and_authorities_can_be_inline(logins, values, tmp_path):
-    inline = {name: values[name].read_text().replace("\n", "\\\n") for name in ("ca", "key", "certificate")}
+@pytest.mark.parametrize("newline", ["\\\n", "\\n"])
+def test_keys_and_authorities_can_be_inline(logins, values, tmp_path, newline):
+    inline = {name: values[name].read_text().replace("\n", newline) for name in ("ca", "key", "certificate")}
     lines = ["security.protocol=ssl", *(f"ssl.{name}.pem={text}" for name, text in inline.items())]
     (tmp_path / "client").write_text("\n".join(lines))
     result = list_topics(logins.ports["SSL"], str(tmp_path / "client"))

@@ -18,8 +18,10 @@ _ONLY_LIBRDKAFKA: Final = (
     "ssl.key.location", "ssl.key.pem",
 )  # fmt: skip
 _ONLY_JAVA: Final = (
-    "config.providers", "sasl.jaas.config", "sasl.kerberos.principal.to.local.rules", "sasl.login.",
-    "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.type", "ssl.truststore.",
+    "config.providers", "sasl.client.", "sasl.jaas.config", "sasl.kerberos.principal.to.local.rules",
+    "sasl.login.", "sasl.oauthbearer.header.", "sasl.oauthbearer.jwt.", "ssl.enabled.protocols",
+    "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.type", "ssl.protocol",
+    "ssl.truststore.",
 )  # fmt: skip
 _BLANKS: Final = " \t\r\f\v"
 
@@ -41,6 +43,8 @@ def in_java_syntax(text: str) -> str:
 
 
 def _escaped(line: str) -> str:
+    if re.match(r"[\w.]+\.pem=", line):  # PEM has no backslash, so one can only stand for a line break
+        line = line.replace("\\r", " ").replace("\\n", " ")
     line = re.sub(r"(?<!\\)\\+([:=])", r"\1", line)  # kcat's only escapes
     # Bytes that are not UTF-8 stay as they are, and are reported later.
     return re.sub(r"\\|[^\x00-\x7f\udc80-\udcff]", lambda found: json.dumps(found[0])[1:-1], line)
