@@ -160,6 +160,7 @@ class IdentityProvider:
     def rotate(self) -> None:
         """Replace the signing key."""
         self.key, self.key_id = rsa.generate_private_key(65537, 2048), f"{self.key_id}k"
+        self._signing_key = jwt.PyJWK(jwt.algorithms.RSAAlgorithm.to_jwk(self.key, as_dict=True), "RS256")
         public = jwt.algorithms.RSAAlgorithm.to_jwk(self.key.public_key(), as_dict=True)
         self.path.write_text(json.dumps({"keys": [public | {"kid": self.key_id}]}))
 
@@ -174,7 +175,7 @@ class IdentityProvider:
             "exp": now + 3600,
         } | changes
         present = {name: value for name, value in claims.items() if value is not None}
-        return jwt.encode(present, self.key, "RS256", headers={"kid": self.key_id})
+        return jwt.encode(present, self._signing_key, "RS256", headers={"kid": self.key_id})
 
     @contextmanager
     def serving(self) -> Iterator["IdentityProvider"]:

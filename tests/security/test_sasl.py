@@ -201,7 +201,7 @@ def test_a_token_without_the_providers_signature_is_rejected(logins, tmp_path):
     )
     others = [
         jwt.encode(claims, key, headers=headers | {"alg": name})
-        for key, name in ((None, "none"), ("k" * 32, "HS256"))
+        for key, name in ((None, "none"), (jwt.PyJWK({"kty": "oct", "k": "k" * 44}), "HS256"))
     ]
     for token in foreign, *others, "a.b.c":
         with pytest.raises(AuthenticationError, match="invalid_token"):

@@ -93,7 +93,7 @@ def port(request, tmp_path_factory):
         ({"roles": ["read"]}, False),
         ({"roles": "read write"}, False),
         ({"roles": [" write ", "read", "more"]}, True),
-        ({"key": "k" * 32, "algorithm": "HS256"}, False),
+        ({"key": jwt.PyJWK({"kty": "oct", "k": "k" * 44}), "algorithm": "HS256"}, False),
     ],
     ids=str,
 )
