@@ -346,6 +346,7 @@ def _completed(wanted: RecordFilter, decoder: PartDecoder | None, from_time_ms: 
         wanted,
         decode=decoder.decode,
         decoded_parts=decoder.parts,
+        may_decode_in=decoder.may_decode_in,
         key_format=decoder.formats.get("key"),
         key_window=decoder.key_window,
     )
@@ -615,9 +616,9 @@ def _consume_shared(
 
 
 def _write(out: IO[bytes], pending: bytearray) -> None:
-    out.write(pending)
+    while pending:  # unbuffered output takes only what fits on the disk, without an error
+        del pending[: out.write(pending) or 0]
     out.flush()
-    pending.clear()
 
 
 def _drop_finished(consumer: Consumer, ends: dict[int, int] | None) -> None:

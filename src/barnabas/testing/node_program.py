@@ -87,6 +87,15 @@ def skip_syncs() -> None:
     sync_threads.IS_AVAILABLE = False
 
 
+def _adopt_surroundings(order: Mapping[str, Any]) -> None:
+    """Take the test's current directory and environment, and start logging."""
+    os.chdir(order["cwd"])
+    os.environ.clear()
+    os.environ.update(order["environ"])
+    sys.stderr = open(2, "w", 1, "utf-8", "backslashreplace", closefd=False)  # noqa: SIM115
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+
+
 def run(channel: socket.socket) -> None:
     """Run a broker or controller in this process, and return when it has stopped.
 
@@ -107,11 +116,12 @@ def run(channel: socket.socket) -> None:
     if program := order.get("program"):  # a KDC; the open channel shows that it is alive
         channel.set_inheritable(True)
         os.execve(program[0], program, order["environ"])
-    os.chdir(order["cwd"])
-    os.environ.clear()
-    os.environ.update(order["environ"])
-    sys.stderr = open(2, "w", 1, "utf-8", "backslashreplace", closefd=False)  # noqa: SIM115
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    if endpoint := order.get("token_endpoint"):
+        from barnabas.testing import token_endpoint  # noqa: PLC0415 - slow to import
+
+        token_endpoint.serve(endpoint, reader, send)
+        return
+    _adopt_surroundings(order)
     # After a restart, the test process replaces the stored values, and warns of any that remain.
     logging.getLogger(hidden_settings.__name__).disabled = True
 
