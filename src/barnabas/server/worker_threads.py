@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from functools import partial
 
+from barnabas.system.quick_switches import QUICK_SWITCHES
 from barnabas.system.worker import Done, Work, WorkerPool
-
-_SWITCH_INTERVAL_S = 0.0001
-"""How long a thread waits for the GIL after each system call while another computes (by default 5 ms).
-
-It applies while the loop shares the GIL with a computation, and while a request waits for a worker's syncs.
-"""
 
 
 class WorkerThreads:
@@ -26,7 +20,6 @@ class WorkerThreads:
     __slots__ = (
         "_pools",
         "_quick_jobs",
-        "_switch_interval_s",
         "run",
         "run_decompression",
         "run_housekeeping",
@@ -48,7 +41,6 @@ class WorkerThreads:
         self.run_decompression = self._pools["decompressor"].run
         self.run_housekeeping = self._pools["housekeeper"].run
         self._quick_jobs = 0
-        self._switch_interval_s = sys.getswitchinterval()
 
     def run_computation(self, work: Work, done: Done) -> None:
         """Run CPU-heavy work, such as decoding a large request, on a thread; then `done` on the loop."""
@@ -58,16 +50,15 @@ class WorkerThreads:
         def finished(error: OSError | None) -> None:
             self._quick_jobs -= 1
             if not self._quick_jobs:
-                sys.setswitchinterval(self._switch_interval_s)
+                QUICK_SWITCHES.end(self)
             done(error)
 
         self._quick_jobs += 1
-        sys.setswitchinterval(_SWITCH_INTERVAL_S)
+        QUICK_SWITCHES.begin(self)
         pool.run(work, finished)
 
     def close(self) -> None:
         """Stop all threads. Only the general worker finishes its queue, and no more callbacks run."""
-        if self._quick_jobs:
-            sys.setswitchinterval(self._switch_interval_s)
+        QUICK_SWITCHES.end(self)
         for pool in self._pools.values():
             pool.close()
