@@ -10,6 +10,7 @@ from barnabas.config.java_regex import compile_java
 from barnabas.registry import backtracking
 from barnabas.registry.errors import DataError
 from barnabas.registry.formats import json_matching
+from barnabas.registry.limits import Budget
 from tests.registry.memory import parse
 from tests.support.efforts import amounts
 
@@ -103,3 +104,24 @@ def test_the_linear_engines_agree_with_the_translation_for_re(engine, rounds):
                 assert bool(matches(text)) == bool(search(text)), (pattern, text)
                 verdicts.add(bool(search(text)))
     assert verdicts == {True, False}
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+def test_a_text_that_ends_its_line_gets_its_true_verdict_too(line_end):
+    with pytest.raises(DataError, match="does not match"):
+        check({"pattern": WORDS}, SENTENCE + line_end)
+    assert check({"pattern": WORDS}, SENTENCE[:-1] + line_end)
+    assert check({"pattern": r"\S+@\S+"}, "a" * 200_000 + " ann@example.com" + line_end)
+
+
+def test_final_line_ends_keep_the_meaning_that_they_have_for_re(monkeypatch):
+    monkeypatch.setattr(backtracking, "search", lambda pattern, text, _: (bool(pattern.search(text)), 0))
+    pieces = [*"a$$^|.*?()", r"\n", r"\r", r"\s", r"\b", r"\$", "[^a]"]
+    chance = random.Random(1)
+    for _ in range(1000):
+        pattern = "".join(chance.choices(pieces, k=chance.randrange(5))) + chance.choice(["", "$"])
+        matching = json_matching.Matching(Budget("matching", 100), 0)
+        for _ in range(20):
+            text = "".join(chance.choices("aa$\n\n\r\r\x85\u2028", k=chance.randrange(5)))
+            if (is_found := matching.finds(pattern, text)) is not None:
+                assert is_found == bool(compile_java(pattern).search(text)), (pattern, text)

@@ -49,11 +49,11 @@ class Matching:
             ValueError: the record's time is used up, or no process for `re` can run.
         """
         self._budget.spend()
-        compiled, linear, size = _engines(pattern)
+        compiled, linear, size, has_inner_end = _engines(pattern)
         if compiled is None:
             return None
         try:
-            if linear and size * len(text) <= _LINEAR_WORK_MAX and _suits_re2(text):
+            if linear and size * len(text) <= _LINEAR_WORK_MAX and _suits_re2(text, has_inner_end):
                 is_found, spent_s = _timed(linear, text)
             else:
                 is_found, spent_s = backtracking.search(compiled, text, self._left_s)
@@ -70,23 +70,32 @@ class Matching:
 
 def _timed(matches: Matcher, text: str) -> tuple[bool, float]:
     began_s = time.thread_time()
-    return bool(matches(text)), time.thread_time() - began_s
+    is_found = bool(matches(text))
+    if not is_found and text.endswith(tuple(_LINE_ENDS)):  # Java's `$` also matches before a final line end
+        is_found = bool(matches(text[: -2 if text.endswith("\r\n") else -1]))
+    return is_found, time.thread_time() - began_s
 
 
 @lru_cache(maxsize=1000)
-def _engines(pattern: str) -> tuple[re.Pattern[str] | None, Matcher | None, int]:
-    """Return the pattern for `re` and for the linear engine, where possible, and its size in the latter."""
+def _engines(pattern: str) -> tuple[re.Pattern[str] | None, Matcher | None, int, bool]:
+    """Return the pattern for `re` and for the linear engine, where possible.
+
+    The rest is about the latter: its size, and whether it has a `$` anywhere but at its end.
+    """
     compiled = None
     with suppress(ValueError):
         compiled = compile_java(pattern)
         translated = _to_re2(pattern)
-        return compiled, full_matcher(translated), pattern_size(translated)
-    return compiled, None, 0
+        has_inner_end = "$" in translated.removesuffix("$)(?s:.*)")
+        return compiled, full_matcher(translated), pattern_size(translated), has_inner_end
+    return compiled, None, 0, False
 
 
-def _suits_re2(text: str) -> bool:
-    """Java's `$` also matches before a final line end, and a lone surrogate has no UTF-8."""
-    return not text.endswith(tuple(_LINE_ENDS)) and (text.isascii() or not re.search("[\ud800-\udfff]", text))
+def _suits_re2(text: str, has_inner_end: bool = True) -> bool:
+    """`_timed` allows for a final line end only at a pattern's end, and a lone surrogate has no UTF-8."""
+    if has_inner_end and text.endswith(tuple(_LINE_ENDS)):
+        return False
+    return text.isascii() or not re.search("[\ud800-\udfff]", text)
 
 
 def _to_re2(pattern: str) -> str:
