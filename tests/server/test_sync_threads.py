@@ -2,6 +2,8 @@
 
 import errno
 import os
+import shutil
+import subprocess
 import threading
 
 import pytest
@@ -13,6 +15,7 @@ from barnabas.system.descriptors import Descriptor
 from barnabas.system.disk import OsDisk
 from barnabas.system.running_syncs import running_syncs
 from harness.batches import build_batch
+from harness.broker import BarnabasBroker
 from harness.cluster import eventually
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire, produce_request
@@ -129,6 +132,23 @@ def test_a_sync_in_a_directory_that_was_replaced_is_not_acknowledged(tmp_path):
         (tmp_path / "data").rename(tmp_path / "moved")
         (tmp_path / "data").mkdir()
         assert produce_to_all(wire, 1) == [ErrorCode.KAFKA_STORAGE_ERROR]
+
+
+@pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
+@pytest.mark.parametrize(
+    ("name", "expected"), [("ENOMEM", 0), ("EPERM", 0), ("EIO", ErrorCode.KAFKA_STORAGE_ERROR)]
+)
+def test_writes_that_cannot_start_early_fail_a_round_only_if_the_disk_failed(
+    tmp_path, monkeypatch, name, expected
+):
+    source = f"#include <errno.h>\nint sync_file_range(void) {{ errno = {name}; return -1; }}"
+    library = tmp_path / "failing.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=source.encode(), check=True)
+    monkeypatch.setenv("LD_PRELOAD", str(library))
+    with BarnabasBroker(tmp_path, overrides=dict([SYNCS.split("=")])) as broker, Wire(broker.port) as wire:
+        in_steady_state(wire, 2)
+        assert produce_to_all(wire, 2) == [expected] * 2
+        broker.kill()
 
 
 def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, before_sync):

@@ -54,11 +54,12 @@ static long long now_us(void) {
 }
 
 /* Sends all files' data to the disk, so that one commit of the journal serves most of their syncs. Without a flag
- * for waiting, the call leaves a failed write for the sync to report. Returns an errno, unless it is only refused. */
+ * for waiting, the call leaves a failed write for the sync to report. Returns an errno only if the disk failed:
+ * after ENOMEM the pages are still dirty, and the sync waits for memory. */
 static int start_writes(const Job *job) {
     for (int i = 0; i < job->count; i++)
         if (sync_file_range(job->files[i].fd, 0, 0, SYNC_FILE_RANGE_WRITE) < 0)
-            return errno == EIO || errno == ENOSPC || errno == EDQUOT || errno == ENOMEM ? errno : 0;
+            return errno == EIO || errno == ENOSPC || errno == EDQUOT ? errno : 0;
     return 0;
 }
 
@@ -78,7 +79,7 @@ static void sync_next(Thread *thread) {
 
     long long began_us = now_us();
     if (index == 0 && job->count > 1) {
-        if (!getenv("NO_RANGE")) error = start_writes(job);
+        error = start_writes(job);
         pthread_cond_broadcast(&pool->has_work);
     }
     if (job->sync(job->files[index].fd) < 0 && !error) error = errno ? errno : EIO;
