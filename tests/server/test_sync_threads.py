@@ -5,10 +5,13 @@ import os
 import shutil
 import subprocess
 import threading
+from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.protocol import messages
 from barnabas.storage.flush.work import FlushWork
 from barnabas.system import sync_threads
 from barnabas.system.descriptors import Descriptor
@@ -134,6 +137,26 @@ def test_a_sync_in_a_directory_that_was_replaced_is_not_acknowledged(tmp_path):
         assert produce_to_all(wire, 1) == [ErrorCode.KAFKA_STORAGE_ERROR]
 
 
+def test_a_large_round_leaves_connections_their_share_of_the_descriptors(tmp_path, before_sync):
+    resource = pytest.importorskip("resource")
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    has_begun, may_end = threading.Event(), threading.Event()
+    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire, ExitStack() as stack:
+        in_use = len(os.listdir("/proc/self/fd"))
+        in_steady_state(wire, 100)
+        lowered = (in_use + 350 + 48) * 8 // 7, hard  # leaves 350 for connections
+        resource.setrlimit(resource.RLIMIT_NOFILE, lowered)
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))
+        stack.callback(may_end.set)
+        before_sync.append(lambda _: has_begun.set() or may_end.wait(30))
+        wire.send(request_for_all(100), 9)
+        assert has_begun.wait(30)
+        for _ in range(140):  # both ends are in this process
+            other = stack.enter_context(Wire(broker.port))
+            other.send(messages.ApiVersionsRequest(), 0)
+            assert other.is_readable(5)
+
+
 @pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
 @pytest.mark.parametrize(
     ("name", "expected"), [("ENOMEM", 0), ("EPERM", 0), ("EIO", ErrorCode.KAFKA_STORAGE_ERROR)]
@@ -149,6 +172,20 @@ def test_writes_that_cannot_start_early_fail_a_round_only_if_the_disk_failed(
         in_steady_state(wire, 2)
         assert produce_to_all(wire, 2) == [expected] * 2
         broker.kill()
+
+
+def test_python_syncs_a_round_if_the_loop_cannot_poll_for_the_threads(tmp_path, monkeypatch):
+    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire:
+        in_steady_state(wire)
+        threads = broker.broker._logs.registry.group_commit.sync_threads
+        with monkeypatch.context() as patches:
+            patches.setattr(threads, "_watch", Mock(side_effect=OSError(errno.ENOSPC, "max_user_watches")))
+            wire.send(request_for_all(1), 9)
+            assert wire.is_readable(5)
+            assert wire.receive().responses[0].partition_responses[0].error_code == 0
+        monkeypatch.setattr(FlushWork, "run", None)
+        assert produce_to_all(wire, 1) == [0]
+        monkeypatch.undo()
 
 
 def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, before_sync):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.native import extension
 from barnabas.system import features
-from barnabas.system.descriptors import Descriptor, retrying
+from barnabas.system.descriptors import Descriptor, limit, retrying
 from barnabas.system.file_calls import sync_failure
 from barnabas.system.poller import EPOLLIN, Wakeup
 from barnabas.system.running_syncs import OTHER_THREADS, NumberedSync
@@ -65,11 +65,12 @@ class SyncThreads:
         watch: see `Reactor.watch_socket`.
     """
 
-    __slots__ = ("_pools", "_running", "_threads_max", "_wakeup", "_watch")
+    __slots__ = ("_held", "_pools", "_running", "_threads_max", "_wakeup", "_watch")
 
     def __init__(self, watch: Callable[[int, int, Callable[[], None]], None], threads_max: int) -> None:
         self._watch = watch
         self._threads_max = threads_max
+        self._held = 0  # descriptors of the jobs that have not been reported
         self._wakeup: Wakeup | None = None
         self._pools: dict[str, object] = {}
         self._running: dict[SyncJob, Callable[[SyncJob], None]] = {}
@@ -89,18 +90,27 @@ class SyncThreads:
         """
         if extension is None or not IS_AVAILABLE:
             return None
+        # A job's descriptors cannot be closed to make room for connections. A Python thread holds only one.
+        held = self._held + len(descriptors)
+        if held > self._threads_max and held > limit() // 16:
+            return None
         if (pool := self._pools.get(path)) is None:
             if self._wakeup is None:
-                self._wakeup = retrying(Wakeup)
-                self._watch(self._wakeup.fd, EPOLLIN, self._collect)
+                wakeup = retrying(Wakeup)
+                try:
+                    self._watch(wakeup.fd, EPOLLIN, self._collect)
+                except OSError:
+                    wakeup.close()
+                    return None
+                self._wakeup = wakeup
                 OTHER_THREADS.add(self._running_syncs)
             pool = extension.open_sync_pool(os.fsencode(path), identity, self._threads_max, self._wakeup.fd)
             self._pools[path] = pool
-        handle = extension.start_syncs(pool, [held.fd for held in descriptors], SYNC_ADDRESS)
+        handle = extension.start_syncs(pool, [one.fd for one in descriptors], SYNC_ADDRESS)
         if handle is None:
             return None
         job = SyncJob(extension, pool, handle, descriptors)
-        self._running[job] = report
+        self._running[job], self._held = report, held
         return job
 
     def _collect(self) -> None:
@@ -110,6 +120,7 @@ class SyncThreads:
             for job in list(self._running):
                 job.poll()
                 if job.times_us is not None:
+                    self._held -= len(job.times_us)
                     self._running.pop(job)(job)
                 elif job.error is not None:
                     self._running[job](job)
