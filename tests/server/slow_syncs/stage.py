@@ -121,11 +121,18 @@ class Stage(ThreadedBroker):
         for _ in range(4):
             self.admin.ask(m.ApiVersionsRequest(), 0)
 
-    def pass_s(self, seconds):
-        """Put the clock forward, in steps so small that the broker does not take them for its own pause."""
+    def pass_s(self, seconds, *, syncs_end=False):
+        """Put the clock forward, in steps so small that the broker does not take them for its own pause.
+
+        With `syncs_end`, each step waits for the syncs, which would otherwise seem to take seconds.
+        """
+        statistics = self.broker._logs.registry.group_commit.statistics
         for _ in range(2 * seconds):
             self.clock.skipped_ms += 500
             self.settle()
+            if syncs_end:
+                eventually(lambda: not (now := statistics()).due + now.syncing, "the end of the syncs")
+                self.settle()
 
     def receive_slowly(self, client, sync_s):
         """Return a client's next response. Each held sync until then takes `sync_s`."""

@@ -245,7 +245,7 @@ def test_a_member_may_revoke_late_if_the_response_that_asks_for_it_waits(stage):
 @every_protocol
 def test_a_dead_member_expires_in_time_on_a_healthy_disk(stage, kind):
     member = kind(stage).join()
-    stage.pass_s(SESSION_S + 1)
+    stage.pass_s(SESSION_S + 1, syncs_end=True)
     assert member.beat() == ErrorCode.UNKNOWN_MEMBER_ID
 
 
