@@ -10,7 +10,7 @@ from barnabas.cli.serve_options import parse_serve_options
 from barnabas.config.definitions import ConfigSource
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
-from barnabas.system import disk, file_calls
+from barnabas.system import disk, file_calls, sync_threads
 from barnabas.testing import KafkaBroker, KafkaCluster, node_program
 from harness.cluster import topic_request
 from harness.threaded_broker import ThreadedBroker
@@ -167,7 +167,7 @@ def test_a_test_broker_syncs_no_file_and_no_directory(tmp_path, monkeypatch):
     synced = []
     for name in ("fsync", "fdatasync"):
         monkeypatch.setattr(os, name, synced.append, raising=False)
-    for module, name in ((file_calls, "_sync_once"), (disk, "sync_volume")):
+    for module, name in ((file_calls, "_sync_once"), (disk, "sync_volume"), (sync_threads, "IS_AVAILABLE")):
         monkeypatch.setattr(module, name, getattr(module, name))  # restored after the test
     node_program.skip_syncs()
     with ThreadedBroker(tmp_path) as running, Wire(running.port) as wire:
