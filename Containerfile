@@ -18,7 +18,7 @@ RUN apt-get update \
 COPY --from=build /opt/barnabas /opt/barnabas
 # A new volume takes the owner of its mount point. Compose files for other Kafka images use all but the first.
 # Any user may create a log directory in /tmp, so any user may write to those two.
-RUN /opt/barnabas/bin/python -m barnabas.image.links / \
+RUN /opt/barnabas/bin/python -m barnabas.cli.container.links / \
  && useradd --uid 10001 --user-group barnabas \
  && install -d -o barnabas -g root -m 770 /var/lib/barnabas \
  && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data /kafka /kafka/data \

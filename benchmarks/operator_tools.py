@@ -19,9 +19,9 @@ from typing import NamedTuple
 from confluent_kafka import Producer
 
 from barnabas.client.cluster import Cluster
-from barnabas.registry.model import Schema, Version
-from barnabas.registry.store import Store
-from barnabas.web.console.visit import url
+from barnabas.operations.registry.model import Schema, Version
+from barnabas.operations.registry.store import Store
+from barnabas.operations.web.console.visit import url
 from benchmarks.schema_registry import schema_text
 from benchmarks.search import PARTITIONS, VALUE_BYTES
 from benchmarks.tables import number, table

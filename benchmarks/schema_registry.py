@@ -16,8 +16,8 @@ from pathlib import Path
 from statistics import median
 
 from barnabas.client.cluster import Cluster
-from barnabas.registry.model import Schema, Version
-from barnabas.registry.store import Store
+from barnabas.operations.registry.model import Schema, Version
+from barnabas.operations.registry.store import Store
 from barnabas.testing import KafkaBroker
 from benchmarks import tables
 from benchmarks.testing_kit import startup_ms

@@ -18,7 +18,7 @@ from pathlib import Path
 import psutil
 from confluent_kafka import Producer
 
-from barnabas.web.console.visit import url
+from barnabas.operations.web.console.visit import url
 from benchmarks.tables import number, paired_ratio, ratio_text, table
 from benchmarks.traffic import BenchmarkError
 from harness.broker import NO_SYNC, BarnabasBroker

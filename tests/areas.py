@@ -61,13 +61,13 @@ AREAS_OF_PACKAGE = {
     "client": "server interop",
     "cluster": "simulation cluster faults",
     "config": "server",
+    "container": "release",
     "controller": "simulation takeover",
     "coordinator": "simulation interop streams",
     "diagnosis": "stuck",
     "exploration": "testing bugs twins",
     "fetch": "simulation server interop",
     "handlers": "limits server interop",
-    "image": "release",
     "launcher": "release",
     "metadata": "simulation takeover",
     "native": "simulation durability",
@@ -80,7 +80,6 @@ AREAS_OF_PACKAGE = {
     "replica": "simulation cluster faults",
     "security": "server",
     "server": "server cluster",
-    "sim": "simulation",
     "storage": "durability repair simulation",
     "system": "durability imitations",
     "testing": "testing",
@@ -88,7 +87,10 @@ AREAS_OF_PACKAGE = {
     "timing": "simulation",
     "web": "server",
 }
-"""Package -> the areas that are nearest to it, the nearest first. `./dev test --changed` recommends them."""
+"""Package -> the areas that are nearest to it, the nearest first. `./dev test --changed` recommends them.
+
+A package within `operations` or `cli` is listed by its own name.
+"""
 
 AREA_OF_PATH = {TESTS / path: area for area, paths in AREAS.items() for path in paths.split()}
 

@@ -19,12 +19,13 @@ from tests.checks.outlines import outline
 
 _HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
 _SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
+_GROUPS = ("cli", "operations")
 _REPEATED_IN_C = ("config", "coordinator", "fetch", "handlers", "native", "protocol", "replica", "storage")
 _BOUNDARY_TESTS = ("test_boundary.py", "test_broker_settings.py", "test_catalogue.py", "test_differential.py")
 _TESTS_OF_PACKAGE = {
     "admin_socket": ("server/test_explain.py", "unit/*/test_explain*.py", "unit/handlers/test_local_*.py"),
     "config": ("unit/server/test_groups.py",),
-    "image": ("server/test_image_programs.py",),
+    "container": ("server/test_image_programs.py",),
     "launcher": ("cluster/test_cluster_up.py",),
     "native": ("fast_path/*.py",),
     "quotas": ("security/test_quotas.py",),
@@ -69,7 +70,8 @@ class Checkout:
         if not changed.is_relative_to(self._package):
             return self.tests_for(changed)
         found = self._mirrored(changed)
-        if not any(path.is_relative_to(self._tests / "unit" / self._package_of(changed)) for path in found):
+        units = [path.relative_to(self._tests) for path in found if path.is_relative_to(self._tests / "unit")]
+        if not any(self._package_of(changed) in path.parts for path in units):
             found |= self._nearest_tests(changed)
         if self._package_of(changed) in _REPEATED_IN_C:
             found |= self._only_tests(self._tests / "fast_path" / name for name in _BOUNDARY_TESTS)
@@ -83,7 +85,8 @@ class Checkout:
         return [area for area, _ in Counter(map(area_of, slow)).most_common() if area]
 
     def _package_of(self, source: Path) -> str:
-        return source.relative_to(self._package).parts[0]
+        outer, *inner = source.relative_to(self._package).parts
+        return inner[0] if inner and outer in _GROUPS and inner[0] in AREAS_OF_PACKAGE else outer
 
     def tests_for(self, changed: Path) -> set[Path]:
         """Return all related tests."""

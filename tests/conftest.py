@@ -100,7 +100,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if shown := config.getoption("--cpu-times"):
         config.pluginmanager.register(CpuTimes(shown))
     if config.getoption("--windows-disk"):
-        from barnabas.sim import disk
+        from harness.sim import disk
         from tests.support.windows_disk import SimulatedWindowsDisk
 
         vars(disk)["MemoryDisk"] = SimulatedWindowsDisk

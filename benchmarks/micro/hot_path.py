@@ -31,9 +31,9 @@ from barnabas.net.contracts import ClientConnection
 from barnabas.protocol import messages as m
 from barnabas.protocol.frames import decode_response_header
 from barnabas.server.broker import Broker
-from barnabas.sim.clock import ManualClock
 from barnabas.system.region import FileSlice
 from benchmarks.traffic import HEADLINE, VERSIONS, BenchmarkError, Fetch, Produce, checked
+from harness.sim.clock import ManualClock
 from harness.wire import LENGTH_BYTES, frame_of
 
 

@@ -3,8 +3,8 @@
 import subprocess
 import sys
 
-from barnabas.backup.taking import back_up
-from barnabas.offline.doctor.examination import examine
+from barnabas.operations.backup.taking import back_up
+from barnabas.operations.offline.doctor.examination import examine
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
 from harness.waiting import wait_until

@@ -10,9 +10,9 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from barnabas.backup.destination import Destination
-from barnabas.backup.source import BackupError
 from barnabas.net.local_client import LocalConnection, ask, socket_path
+from barnabas.operations.backup.destination import Destination
+from barnabas.operations.backup.source import BackupError
 from barnabas.system.disk import OsDisk, OsFile
 from harness import kafka
 from harness.broker import BarnabasBroker

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from barnabas.backup.restoring import restore
+from barnabas.operations.backup.restoring import restore
 from barnabas.system.disk import OsDisk
 from tests.backup.support import take
 from tests.damage.files_on_disk import append, batch, create, doctor, segment, serving, zero

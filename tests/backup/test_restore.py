@@ -10,12 +10,12 @@ from contextlib import suppress
 
 import pytest
 
-from barnabas.backup.restoring import restore
-from barnabas.backup.source import BackupError
 from barnabas.controller.history import highest_epoch
+from barnabas.operations.backup.restoring import restore
+from barnabas.operations.backup.source import BackupError
+from barnabas.operations.registry.client import RegistryClient
+from barnabas.operations.registry.model import Reference, Schema
 from barnabas.protocol import messages as m
-from barnabas.registry.client import RegistryClient
-from barnabas.registry.model import Reference, Schema
 from barnabas.server.broker import StartError
 from barnabas.storage.backup_marks import MARK_FILE, RESTORING_FILE, read_mark
 from barnabas.system.disk import OsDisk

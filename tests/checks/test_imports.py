@@ -23,7 +23,7 @@ SUBJECTS = {
     "tests/unit/testing/test_fault_wrappers.py": "tools.generate",
     "tests/unit/testing/test_kinds.py": "tools.generate",
     "tests/unit/test_rules.py": "tools.generate",
-    "tests/unit/web/test_families.py": "tools.generate",
+    "tests/unit/operations/web/test_families.py": "tools.generate",
 }
 """Test file -> the otherwise forbidden package that it tests."""
 

@@ -15,9 +15,9 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 from barnabas.server.broker import StartError
-from barnabas.sim.disk import MemoryDisk
 from harness.batches import build_batch
 from harness.cluster import CLUSTER_ID, topic_request
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.history import ASSIGNMENT, PARTITIONS, TOPIC, History, Transaction
 from tests.cluster.simulated_producers import JavaProducer, LibrdkafkaProducer, RefusedError, is_retriable

@@ -25,12 +25,12 @@ from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.protocol import messages as m
 from barnabas.server.broker import Broker
 from barnabas.server.controller_node import ControllerNode
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.system.region import FileSlice
 from barnabas.system.worker import run_inline
 from barnabas.timing.timer_wheel import TimerWheel
 from harness.cluster import CLUSTER_ID
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.seeded_entropy import SeededEntropy
 
 CLIENT, CONTROLLER = 0, 101

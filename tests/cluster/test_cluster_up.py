@@ -14,10 +14,10 @@ import pytest
 from click.testing import CliRunner
 
 from barnabas.cli.root import root
-from barnabas.launcher.errors import LaunchError
-from barnabas.launcher.kafka_controller import controller_command, pinned_jars
-from barnabas.launcher.local_cluster import EMBEDDED_CONTROLLER, HOST, LocalCluster
-from barnabas.launcher.maven import CENTRAL, Repository, central_repository
+from barnabas.operations.launcher.errors import LaunchError
+from barnabas.operations.launcher.kafka_controller import controller_command, pinned_jars
+from barnabas.operations.launcher.local_cluster import EMBEDDED_CONTROLLER, HOST, LocalCluster
+from barnabas.operations.launcher.maven import CENTRAL, Repository, central_repository
 from barnabas.system import features
 from barnabas.testing import KafkaCluster
 from harness import toolchain

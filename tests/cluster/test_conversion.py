@@ -11,10 +11,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from barnabas.cli.root import root
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
-from barnabas.offline.conversion import convert
-from barnabas.sim.disk import MemoryDisk
+from barnabas.operations.offline.conversion import convert
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, QUICK, TIMEOUT_S, Cluster, eventually
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import Stage, values_of

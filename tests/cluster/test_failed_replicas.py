@@ -12,7 +12,6 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.cli.root import root
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.partition_metadata import read_topic_id
 from barnabas.system.disk import write_file_durably
@@ -20,6 +19,7 @@ from barnabas.system.worker import run_inline
 from barnabas.timing.shared_work import SharedWork
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.simulator import LAG_MS
 from tests.cluster.stage import TOPIC, Stage

@@ -4,9 +4,9 @@ from unittest import mock
 
 import pytest
 
+from barnabas.operations.web.metrics.cleaner import cleaner_families
 from barnabas.protocol import messages as m
 from barnabas.replica.produce import OFFSETS_TOPIC
-from barnabas.web.metrics.cleaner import cleaner_families
 from tests.cluster import requests
 from tests.cluster.compacted_table import RETENTION_MS, compacted_table
 from tests.cluster.simulator import CONTROLLER

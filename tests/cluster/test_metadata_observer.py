@@ -12,7 +12,7 @@ from barnabas.metadata.batches import build_control_batch, build_data_batches
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages as m
 from barnabas.protocol.control_records import ControlType
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 
 OWN_ID = load_settings().node_id
 

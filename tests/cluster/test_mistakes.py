@@ -8,10 +8,10 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import StartError
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import remove_tree
 from harness.batches import build_batch
 from harness.cluster import topic_request
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, SESSION_MS
 from tests.cluster.stage import TOPIC, Stage, values_of

@@ -4,10 +4,10 @@ import pytest
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.client.connection import Conversation
+from barnabas.operations.registry.records import TOPIC as SCHEMAS_TOPIC
+from barnabas.operations.registry.store import Store
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.registry.records import TOPIC as SCHEMAS_TOPIC
-from barnabas.registry.store import Store
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 from harness.batches import build_batch

@@ -21,10 +21,10 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
-from barnabas.sim.clock import ManualClock
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from harness.batches import build_batch
 from harness.cluster import topic_request
+from harness.sim.clock import ManualClock
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, LAG_MS, SESSION_MS
 from tests.cluster.stage import TOPIC, Stage

@@ -9,9 +9,9 @@ from unittest import mock
 import pytest
 
 from barnabas.protocol import messages as m
-from barnabas.sim.disk import MemoryDisk
 from harness.batches import build_batch
 from harness.cluster import topic_request
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests, simulator
 from tests.cluster.history import PARTITIONS
 from tests.cluster.simulated_run import Run

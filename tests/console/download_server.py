@@ -7,8 +7,8 @@ from contextlib import contextmanager
 import uvicorn
 
 from barnabas.client.errors import ClientError
-from barnabas.web import bounded_protocol
-from barnabas.web.console.download import Download
+from barnabas.operations.web import bounded_protocol
+from barnabas.operations.web.console.download import Download
 
 
 @contextmanager

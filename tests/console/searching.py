@@ -6,7 +6,7 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 
 from barnabas.cli.root import root
-from barnabas.web.console.visit import url
+from barnabas.operations.web.console.visit import url
 from harness.console import Visitor
 from harness.wire import Wire
 

@@ -6,10 +6,10 @@ import pytest
 
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
+from barnabas.operations.web.console.access import SESSION_S, Sessions
+from barnabas.operations.web.console.app import PAGES
 from barnabas.security.sasl.client import Credentials
 from barnabas.testing import KafkaBroker
-from barnabas.web.console.access import SESSION_S, Sessions
-from barnabas.web.console.app import PAGES
 from harness import security
 from harness.certificates import Certificates
 from harness.console import Visitor, console_broker

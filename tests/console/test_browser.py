@@ -16,8 +16,8 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets, committed_offsets
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.client.share_groups import reset_share_offsets
+from barnabas.operations.web.console.visit import url
 from barnabas.testing import KafkaBroker
-from barnabas.web.console.visit import url
 from harness import security
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until

@@ -2,7 +2,7 @@
 
 from xml.etree import ElementTree
 
-from barnabas.web.console.charts import plot
+from barnabas.operations.web.console.charts import plot
 
 
 def test_a_plot_has_a_line_and_labels_but_no_script_or_style():

@@ -13,8 +13,8 @@ from confluent_kafka import Producer
 
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
-from barnabas.web.console.app import PAGES
-from barnabas.web.console.visit import url
+from barnabas.operations.web.console.app import PAGES
+from barnabas.operations.web.console.visit import url
 from harness.console import Visitor, console_broker, prometheus
 from harness.ports import reserved_port
 from harness.waiting import wait_until

@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 
-from barnabas.web import bounded_protocol
+from barnabas.operations.web import bounded_protocol
 from harness.waiting import wait_until
 from tests.console.download_server import failing, serving
 

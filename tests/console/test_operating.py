@@ -15,7 +15,7 @@ from playwright.sync_api import expect
 from barnabas.client import admin, configs, groups, purge
 from barnabas.client.partitioner import partition_of
 from barnabas.client.selection import Selection, read_offsets
-from barnabas.web.console.visit import url
+from barnabas.operations.web.console.visit import url
 from harness import security
 from harness.console import console_broker
 from harness.ports import reserved_port

@@ -18,13 +18,13 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
 from barnabas.client.purge import purge
 from barnabas.client.share_groups import reset_share_offsets
+from barnabas.operations.registry.state import State
+from barnabas.operations.web.console import record_search, records, schemas
+from barnabas.operations.web.console.app import FORM_BYTES_MAX, PAGES
+from barnabas.operations.web.console.formats import payload
+from barnabas.operations.web.console.visit import Console, Visit, url
 from barnabas.protocol import messages as m
-from barnabas.registry.state import State
 from barnabas.testing import KafkaCluster
-from barnabas.web.console import record_search, records, schemas
-from barnabas.web.console.app import FORM_BYTES_MAX, PAGES
-from barnabas.web.console.formats import payload
-from barnabas.web.console.visit import Console, Visit, url
 from harness import share, streams, tiered
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until
@@ -157,7 +157,7 @@ def test_a_transaction_marker_does_not_end_the_records_before_a_time(get, replay
 def page_of(broker, monkeypatch, query):
     target = SimpleNamespace(host=broker.host, port=broker.port, protobuf_messages={})
     with Cluster([(broker.host, broker.port)]) as cluster:
-        monkeypatch.setattr("barnabas.web.console.visit.UserCluster", lambda *_: cluster)
+        monkeypatch.setattr("barnabas.operations.web.console.visit.UserCluster", lambda *_: cluster)
         return records.records(Visit(Console(target, "", None), "/records", query, ""))
 
 
@@ -252,7 +252,9 @@ def test_a_search_that_runs_out_of_time_keeps_its_matches_and_loses_none(
     query, shown, cut = {"topic": "t", "position": position, "key": "k0"}, [], []
     while query.get("cursor") != "":
         with Cluster([(broker.host, broker.port)]) as cluster:
-            monkeypatch.setattr("barnabas.web.console.visit.UserCluster", lambda *_, own=cluster: own)
+            monkeypatch.setattr(
+                "barnabas.operations.web.console.visit.UserCluster", lambda *_, own=cluster: own
+            )
             page = records.records(Visit(Console(target, "", None), "/records", query, ""))
         shown += [row["timestamp_ms"] // 1000 for row in page["records"]]
         cut.append(page["is_cut_short"])

@@ -4,8 +4,8 @@ import pytest
 
 from barnabas.client import groups, offset_reset
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
+from barnabas.operations.web.console.app import PAGES
 from barnabas.testing import KafkaBroker
-from barnabas.web.console.app import PAGES
 from harness.console import Visitor
 from tests.redrive.letters import client, form_of, redrive_in_console, text_headers, write
 

@@ -19,9 +19,9 @@ from confluent_kafka import Producer
 from barnabas.client import consumer
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
-from barnabas.registry import serde
-from barnabas.web.console.download import DOWNLOADS_MAX
-from barnabas.web.console.visit import url
+from barnabas.operations.registry import serde
+from barnabas.operations.web.console.download import DOWNLOADS_MAX
+from barnabas.operations.web.console.visit import url
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until
 from harness.wire import Wire

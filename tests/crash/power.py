@@ -4,9 +4,9 @@ import random
 from collections.abc import Callable
 
 from barnabas.base.errors import ApiError
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.loading.directory_loading import LogManagerError
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.storage_setup import FIRST_TIMESTAMP
 
 NEVER = 10**9

@@ -12,12 +12,12 @@ import pytest
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
 from barnabas.protocol.record_batch import iter_batches
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.efforts import seeds
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from barnabas.offline.doctor import repair
+from barnabas.operations.offline.doctor import repair
 from barnabas.storage.checkpoints.checkpoint_file import LOG_START_OFFSET_FILE, RECOVERY_POINT_FILE
 from barnabas.tiered.store import DirectoryStore, StoreError
 from tests.cluster import requests
@@ -386,7 +386,7 @@ def test_a_restore_that_would_download_too_much_changes_nothing_and_its_advice_w
     copy = tiered.copy()
     tiered.write(60)
     uploaded = tiered.uploaded()
-    monkeypatch.setattr("barnabas.offline.doctor.sources.SEGMENT_BYTES_MAX", 2000)
+    monkeypatch.setattr("barnabas.operations.offline.doctor.sources.SEGMENT_BYTES_MAX", 2000)
     assert "Move its directory away" in tiered.refuses("--restore", copy, *tiered.url)
     tiered.log.rename(tiered.site.folder / "away")
     assert tiered.doctor(*DROP, *tiered.url).exit_code == 0

@@ -10,9 +10,9 @@ from barnabas.config.settings import load_settings
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header, parse_records
 from barnabas.server.broker import Broker
-from barnabas.sim.disk import MemoryDisk
 from harness.batches import build_batch
 from harness.cluster import topic_request
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.simulator import ClusterSimulator, Loop
 from tests.support.seeded_entropy import SeededEntropy

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, GroupMember
-from barnabas.diagnosis.evidence import Change, Evidence, PartitionEvidence, Reader, Refusal
+from barnabas.operations.diagnosis.evidence import Change, Evidence, PartitionEvidence, Reader, Refusal
 
 NOW = 10**12
 CLIENT = {"client_id": "app", "host": "/10.0.0.1"}

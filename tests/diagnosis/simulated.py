@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 
 from barnabas.admin_socket.progress import LONG_INTERVAL_MS, LongTrails, Trails
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.diagnosis.evidence import Change
-from barnabas.diagnosis.overview import verdict_of
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.evidence import Change
+from barnabas.operations.diagnosis.overview import verdict_of
+from barnabas.operations.diagnosis.verdict import diagnose
 from tests.diagnosis.constructed import CLIENT, NOW, READ_ALL, evidence, member
 
 SCRAPE_S = 30

@@ -11,8 +11,8 @@ import pytest
 
 from barnabas.admin_socket.progress import LongTrails
 from barnabas.config.group_delays import check_delays, delay_of, parse_delay
-from barnabas.diagnosis.evidence import Transaction
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.evidence import Transaction
+from barnabas.operations.diagnosis.verdict import diagnose
 from harness.toolchain import promtool
 from tests.diagnosis.constructed import (
     AT_END,

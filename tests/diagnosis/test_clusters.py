@@ -5,9 +5,9 @@ import time
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from barnabas.diagnosis.collect import Collector
-from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.collect import Collector
+from barnabas.operations.diagnosis.live import LiveSource
+from barnabas.operations.diagnosis.verdict import diagnose
 from barnabas.testing import KafkaCluster
 from harness import kafka as apache_kafka
 from harness.cluster import BARNABAS, KAFKA, Cluster

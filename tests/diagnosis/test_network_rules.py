@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.transfer import Transfer
+from barnabas.operations.diagnosis.verdict import diagnose
 from barnabas.system.tcp_state import TcpState
 from tests.diagnosis.constructed import AT_END, READ_ALL, ago, evidence, member
 

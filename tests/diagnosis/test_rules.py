@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from barnabas.diagnosis.evidence import Requests
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.evidence import Requests
+from barnabas.operations.diagnosis.verdict import diagnose
 from tests.diagnosis.constructed import (
     AT_END,
     CAUGHT_UP,

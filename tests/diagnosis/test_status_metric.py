@@ -18,15 +18,15 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
-from barnabas.diagnosis import statuses as group_statuses
-from barnabas.diagnosis.collect import Collector
-from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.overview import verdict_of
-from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import CommandError, ask, socket_path
+from barnabas.operations.diagnosis import statuses as group_statuses
+from barnabas.operations.diagnosis.collect import Collector
+from barnabas.operations.diagnosis.live import LiveSource
+from barnabas.operations.diagnosis.overview import verdict_of
+from barnabas.operations.diagnosis.verdict import diagnose
+from barnabas.operations.web.console.visit import url
+from barnabas.operations.web.scrape import Scraper
 from barnabas.testing import KafkaBroker, KafkaCluster
-from barnabas.web.console.visit import url
-from barnabas.web.scrape import Scraper
 from harness import broker as barnabas_broker
 from harness.console import Visitor, prometheus
 from harness.ports import reserved_port

@@ -15,13 +15,13 @@ from barnabas.cli.group_status import exit_by
 from barnabas.cli.root import root
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
-from barnabas.diagnosis import watches as diagnoses
-from barnabas.diagnosis.findings import Cause, Diagnosis, Finding, Severity, Status
-from barnabas.diagnosis.statuses import GroupStatuses
 from barnabas.net.local_client import socket_path
+from barnabas.operations.diagnosis import watches as diagnoses
+from barnabas.operations.diagnosis.findings import Cause, Diagnosis, Finding, Severity, Status
+from barnabas.operations.diagnosis.statuses import GroupStatuses
+from barnabas.operations.web.scrape import Scraper
 from barnabas.protocol import messages as m
 from barnabas.testing import KafkaBroker
-from barnabas.web.scrape import Scraper
 from harness.console import Visitor
 from harness.security import PASSWORD, add_acls, client_properties, write_properties
 from harness.waiting import poll

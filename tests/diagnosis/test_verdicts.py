@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from barnabas.diagnosis.evidence import Requests, Transaction
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.evidence import Requests, Transaction
+from barnabas.operations.diagnosis.verdict import diagnose
 from tests.diagnosis.constructed import (
     CAUGHT_UP,
     CLIENT,

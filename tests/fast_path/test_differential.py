@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from barnabas.sim.disk import MemoryDisk
+from harness.sim.disk import MemoryDisk
 from tests.fast_path.reference import without_extension
 from tests.fast_path.traffic import CONFIGS, compare
 from tests.fast_path.versions import play_versions

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from barnabas import native
 from barnabas.protocol.compression import Codec
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 from tests.fast_path.stage import running
 from tests.fast_path.steady import PRODUCE, Steady
 

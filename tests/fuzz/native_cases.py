@@ -38,11 +38,11 @@ from barnabas.protocol.record_walk import (
 from barnabas.protocol.records import encode_record
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.compaction import record_work
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState, pack_producers_in_python
 from barnabas.system.region import FileSlice, LeasedFile
+from harness.sim.disk import MemoryDisk
 from tests.support.compaction_setup import key_batch
 from tests.support.message_values import random_message, random_scalar
 from tests.support.reference_encoders import encode_fetch_response, encode_produce_response

@@ -36,7 +36,7 @@ USES = {
     "cryptography": ("unit/net/test_tls_stores.py", "not mutated_der"),
     "google-re2 pydantic-core": ("unit/test_regex.py", ""),
     "gssapi": ("kerberos/test_operation.py", "kdc or login_module"),
-    "h11 uvicorn": ("unit/web/test_bounded_protocol.py", ""),
+    "h11 uvicorn": ("unit/operations/web/test_bounded_protocol.py", ""),
     "obstore": ("tiered/test_stores.py", ""),
     "pg8000 pymysql": ("exploration/test_database_readers.py", "generated_keys or stay_text"),
     "prometheus-client": ("server/test_metrics.py", "served or exported or health"),

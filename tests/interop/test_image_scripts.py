@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from barnabas.image.links import install
+from barnabas.cli.container.links import install
 from harness.broker import BarnabasBroker
 from harness.kafka_tools import run_tool
 from harness.ports import reserved_port

@@ -15,7 +15,7 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 from google.protobuf.json_format import MessageToDict, ParseDict
 
-from barnabas.registry.formats import protoc
+from barnabas.operations.registry.formats import protoc
 from barnabas.testing import KafkaBroker
 from harness import toolchain
 from tests.registry.memory import record, text

@@ -482,7 +482,7 @@ def test_a_starting_broker_waits_for_a_new_keytab_past_its_timeout_and_can_be_st
 
 
 def test_the_health_port_of_a_starting_broker_does_not_spin_without_descriptors(monkeypatch):
-    from barnabas.web.startup_health import serving_problems
+    from barnabas.operations.web.startup_health import serving_problems
 
     attempts = []
 

@@ -8,9 +8,9 @@ import pytest
 
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.reactor import Reactor
-from barnabas.sim.clock import ManualClock
 from barnabas.system.poller import EPOLLIN
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.sim.clock import ManualClock
 
 COSTLY_MS = 100
 

@@ -11,8 +11,8 @@ from contextlib import ExitStack, contextmanager
 from barnabas.net.connection import GATHERED_RESPONSES_MAX, Connection
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.reactor import STAGE_REQUESTS_MAX, Reactor
-from barnabas.sim.clock import ManualClock
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.sim.clock import ManualClock
 from harness.waiting import wait_until
 from tests.net.running import TIMEOUT_S, Client, Handler, echo
 

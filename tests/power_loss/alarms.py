@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from random import Random
 from unittest.mock import patch
 
-from barnabas.offline.doctor import examination
-from barnabas.offline.doctor.directory import RootReport
-from barnabas.offline.doctor.findings import Severity
-from barnabas.sim.disk import MemoryDisk
+from barnabas.operations.offline.doctor import examination
+from barnabas.operations.offline.doctor.directory import RootReport
+from barnabas.operations.offline.doctor.findings import Severity
+from harness.sim.disk import MemoryDisk
 from tests.power_loss.machine import ROOT
 from tests.power_loss.replay import listening
 from tests.power_loss.run import PowerLossRun

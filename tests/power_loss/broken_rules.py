@@ -17,7 +17,6 @@ from barnabas.coordinator.transactions.shard import TransactionShard
 from barnabas.metadata import formatting
 from barnabas.metadata.metadata_log import MetadataLog
 from barnabas.server.coordinators import Coordinators
-from barnabas.sim.disk import MemoryFile
 from barnabas.storage import leader_epochs, partition_metadata
 from barnabas.storage.checkpoints import checkpoint_file, checkpoint_writes, directory_checkpoints
 from barnabas.storage.compaction import cleaned_segment
@@ -29,6 +28,7 @@ from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state import replay
 from barnabas.system import disk as base_disk
+from harness.sim.disk import MemoryFile
 
 Patches = Iterator[tuple[Any, str, Any]]
 

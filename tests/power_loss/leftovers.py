@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from barnabas.sim.disk import MemoryDisk
+from harness.sim.disk import MemoryDisk
 from tests.power_loss.history import expect
 from tests.power_loss.machine import ROOT
 

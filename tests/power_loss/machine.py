@@ -26,12 +26,12 @@ from barnabas.protocol import frames, messages
 from barnabas.server import broker as broker_module
 from barnabas.server import component_configs, log_cleaning, worker_threads
 from barnabas.server.broker import Broker
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.region import FileSlice
 from barnabas.system.sync_threads import SyncThreads
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.connections import SocketlessConnection
 from tests.support.seeded_entropy import SeededEntropy
 

@@ -10,7 +10,7 @@ from unittest import mock
 
 import pytest
 
-from barnabas.sim.disk import MemoryFile
+from harness.sim.disk import MemoryFile
 from tests.fast_path.paths import taking_the_fast_path
 from tests.power_loss.alarms import alarms_of
 from tests.power_loss.broken_rules import RULES, broken

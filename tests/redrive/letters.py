@@ -14,7 +14,7 @@ from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
 from barnabas.client.producer import Producer
-from barnabas.redrive.decision import LETTER_HEADER, RECORD_HEADER
+from barnabas.operations.redrive.decision import LETTER_HEADER, RECORD_HEADER
 from harness.waiting import wait_until
 
 STAMPS = (LETTER_HEADER, RECORD_HEADER)

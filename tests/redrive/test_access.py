@@ -2,8 +2,8 @@
 
 import pytest
 
+from barnabas.operations.web.console.app import PAGES
 from barnabas.testing import KafkaBroker
-from barnabas.web.console.app import PAGES
 from harness import security
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until

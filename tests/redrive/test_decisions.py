@@ -8,8 +8,8 @@ from confluent_kafka import Producer
 from barnabas.base.uuids import uuid_text
 from barnabas.client.admin import create_partitions
 from barnabas.client.groups import commit_offsets
-from barnabas.redrive.decision import LETTER_HEADER
-from barnabas.redrive.resend import Sender
+from barnabas.operations.redrive.decision import LETTER_HEADER
+from barnabas.operations.redrive.resend import Sender
 from harness.console import Visitor
 from tests.redrive.letters import (
     client,

@@ -10,10 +10,10 @@ from barnabas.client.connection import Conversation
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import committed_with_metadata
 from barnabas.client.selection import read_record
+from barnabas.operations.redrive import run as engine
+from barnabas.operations.redrive import unsent_letters
+from barnabas.operations.redrive.resend import Copy, Sender, resend
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.redrive import run as engine
-from barnabas.redrive import unsent_letters
-from barnabas.redrive.resend import Copy, Sender, resend
 from barnabas.testing import KafkaBroker
 from harness.console import Visitor
 from tests.redrive.letters import (

@@ -14,7 +14,7 @@ from tests.redrive.letters import form_of
 
 
 def test_every_form_that_changes_the_cluster_has_a_submission_id():
-    for template in (files("barnabas.web.console") / "templates").iterdir():
+    for template in (files("barnabas.operations.web.console") / "templates").iterdir():
         for form in re.findall(r'(?s)<form method="post"(?! action="/log).*?</form>', template.read_text()):
             assert "once()" in form, template.name
 

@@ -9,10 +9,10 @@ import pytest
 
 from barnabas.cli.consume import Start
 from barnabas.client.partitioner import partition_of
-from barnabas.redrive import corrections
-from barnabas.redrive.dead_letters import REPLACES_HEADER
-from barnabas.redrive.progress import Filter, route_of, route_parts
-from barnabas.redrive.run import Redrive
+from barnabas.operations.redrive import corrections
+from barnabas.operations.redrive.dead_letters import REPLACES_HEADER
+from barnabas.operations.redrive.progress import Filter, route_of, route_parts
+from barnabas.operations.redrive.run import Redrive
 from harness.console import Visitor
 from harness.waiting import wait_until
 from tests.redrive.letters import client, contents, redrive, run, text_headers, values, write

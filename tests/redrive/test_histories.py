@@ -13,10 +13,10 @@ from contextlib import suppress
 import pytest
 
 from barnabas.client import purge
-from barnabas.redrive import progress as redrive_progress
-from barnabas.redrive import run as engine
-from barnabas.redrive.decision import RECORD_HEADER
-from barnabas.redrive.resend import Sender
+from barnabas.operations.redrive import progress as redrive_progress
+from barnabas.operations.redrive import run as engine
+from barnabas.operations.redrive.decision import RECORD_HEADER
+from barnabas.operations.redrive.resend import Sender
 from barnabas.testing import KafkaBroker
 from harness.waiting import wait_until
 from tests.redrive.letters import run, spring_report, text_headers

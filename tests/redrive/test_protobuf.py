@@ -8,8 +8,8 @@ from importlib.resources import files
 
 import pytest
 
-from barnabas.registry.errors import DataError
-from barnabas.registry.formats.protobuf_files import LocalMessages
+from barnabas.operations.registry.errors import DataError
+from barnabas.operations.registry.formats.protobuf_files import LocalMessages
 from barnabas.testing import KafkaBroker, StartupError
 from harness.console import Visitor
 from harness.waiting import wait_until

@@ -10,9 +10,9 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
 from barnabas.client.selection import read_record
-from barnabas.redrive import newest_values, origins
-from barnabas.redrive import run as engine
-from barnabas.redrive.dead_letters import parse_letter
+from barnabas.operations.redrive import newest_values, origins
+from barnabas.operations.redrive import run as engine
+from barnabas.operations.redrive.dead_letters import parse_letter
 from barnabas.testing import KafkaCluster
 from harness.console import Visitor
 from harness.waiting import wait_until

@@ -13,13 +13,13 @@ from confluent_kafka import Producer
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
+from barnabas.operations.redrive import run as engine
+from barnabas.operations.redrive.dead_letters import parse_letter
+from barnabas.operations.redrive.decision import LETTER_HEADER, RECORD_HEADER
+from barnabas.operations.redrive.jobs import Job, Jobs
+from barnabas.operations.redrive.progress import PartitionProgress, ProgressStore, Ranges, default_group
+from barnabas.operations.redrive.run import Redrive
 from barnabas.protocol.compression import Codec
-from barnabas.redrive import run as engine
-from barnabas.redrive.dead_letters import parse_letter
-from barnabas.redrive.decision import LETTER_HEADER, RECORD_HEADER
-from barnabas.redrive.jobs import Job, Jobs
-from barnabas.redrive.progress import PartitionProgress, ProgressStore, Ranges, default_group
-from barnabas.redrive.run import Redrive
 from barnabas.testing import KafkaCluster
 from harness.waiting import wait_until
 from tests.redrive.letters import client, contents, redrive, run, spring_headers, text_headers, write
@@ -218,7 +218,9 @@ def test_a_refused_letter_does_not_hold_up_the_others_and_is_tried_again(kafka, 
 
 @pytest.mark.extended
 def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, monkeypatch):
-    monkeypatch.setattr("barnabas.redrive.decision.CLOCK_SKEW_MS", 10**9)  # the origin is written last
+    monkeypatch.setattr(
+        "barnabas.operations.redrive.decision.CLOCK_SKEW_MS", 10**9
+    )  # the origin is written last
     origin, source, dlq = topic(), topic(), topic()
     letters = [(None, b"%d" % n if n % 2 else None, text_headers(source, 0, n, QUARKUS)) for n in range(3000)]
     write(kafka, dlq, letters)

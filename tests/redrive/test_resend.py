@@ -9,8 +9,8 @@ import time
 import pytest
 from confluent_kafka import Producer
 
-from barnabas.registry.editing import as_plain
-from barnabas.web.console.header_lines import headers_text, parse_headers
+from barnabas.operations.registry.editing import as_plain
+from barnabas.operations.web.console.header_lines import headers_text, parse_headers
 from harness.console import Visitor
 from tests.redrive.letters import contents, editor, form_of, run, write
 from tests.registry.memory import record

@@ -10,8 +10,8 @@ import sys
 import uuid
 from collections import Counter
 
-from barnabas.registry.client import RegistryClient
-from barnabas.registry.errors import RegistryError
+from barnabas.operations.registry.client import RegistryClient
+from barnabas.operations.registry.errors import RegistryError
 from tests.registry.memory import parse, text
 
 AVRO_VALUES = {

@@ -2,12 +2,12 @@
 
 import json
 
-from barnabas.registry import api
-from barnabas.registry.changes import Context
-from barnabas.registry.errors import InvalidSchemaError, RegistryError
-from barnabas.registry.formats import Parser
-from barnabas.registry.model import Bundle, Schema
-from barnabas.registry.state import State
+from barnabas.operations.registry import api
+from barnabas.operations.registry.changes import Context
+from barnabas.operations.registry.errors import InvalidSchemaError, RegistryError
+from barnabas.operations.registry.formats import Parser
+from barnabas.operations.registry.model import Bundle, Schema
+from barnabas.operations.registry.state import State
 
 PARSER = Parser()
 

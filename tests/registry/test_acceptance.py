@@ -5,9 +5,9 @@ import json
 import fastavro
 import pytest
 
-from barnabas.registry import api as routes
-from barnabas.registry.changes import Context, Effort, NeedsEffortError
-from barnabas.registry.formats import Parser
+from barnabas.operations.registry import api as routes
+from barnabas.operations.registry.changes import Context, Effort, NeedsEffortError
+from barnabas.operations.registry.formats import Parser
 from tests.registry.memory import Memory, closed, parse, proto, record, reference, stored, text
 
 ENUM = {"type": "enum", "name": "E", "symbols": ["A"]}

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from barnabas.registry import limits, records
-from barnabas.registry.model import LEVELS
+from barnabas.operations.registry import limits, records
+from barnabas.operations.registry.model import LEVELS
 from tests.registry.memory import Memory, compacted, record, reference, text
 
 V1, V2, BREAKING = record(a="int"), record(a="int", b=("string", "")), record(a="int", c="long")

@@ -100,7 +100,7 @@ def test_a_registry_that_asks_for_no_login_does_not_get_that_of_kafka(tmp_path):
 
 @pytest.mark.parametrize(("scheme", "is_sent"), [("http", False), ("https", True)])
 def test_the_kafka_login_leaves_the_machine_only_over_tls(scheme, is_sent):
-    from barnabas.registry.login import registry_login, registry_url
+    from barnabas.operations.registry.login import registry_login, registry_url
     from barnabas.security.sasl.client import Credentials
 
     kafka = Credentials("PLAIN", "ann", "hush")

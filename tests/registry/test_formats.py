@@ -16,10 +16,10 @@ import jsonschema
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
-from barnabas.registry import json_text, records
-from barnabas.registry.errors import DataError, InvalidSchemaError
-from barnabas.registry.formats import json_matching, json_patterns, protobuf_source
-from barnabas.registry.limits import Budget
+from barnabas.operations.registry import json_text, records
+from barnabas.operations.registry.errors import DataError, InvalidSchemaError
+from barnabas.operations.registry.formats import json_matching, json_patterns, protobuf_source
+from barnabas.operations.registry.limits import Budget
 from tests.registry import evolution
 from tests.registry.memory import Memory, closed, parse, proto, record, valid
 from tests.support.efforts import amounts

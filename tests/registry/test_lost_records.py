@@ -9,10 +9,10 @@ from click.testing import CliRunner
 
 from barnabas.cli.root import root
 from barnabas.client.cluster import Cluster
+from barnabas.operations.registry import changes, store
+from barnabas.operations.registry.model import Schema
+from barnabas.operations.registry.state import State
 from barnabas.protocol.record_batch import iter_batches
-from barnabas.registry import changes, store
-from barnabas.registry.model import Schema
-from barnabas.registry.state import State
 from harness.batches import build_batch
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import wait_until

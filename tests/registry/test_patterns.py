@@ -7,10 +7,10 @@ import pytest
 
 from barnabas.base import regex
 from barnabas.config.java_regex import compile_java
-from barnabas.registry import backtracking
-from barnabas.registry.errors import DataError
-from barnabas.registry.formats import json_matching
-from barnabas.registry.limits import Budget
+from barnabas.operations.registry import backtracking
+from barnabas.operations.registry.errors import DataError
+from barnabas.operations.registry.formats import json_matching
+from barnabas.operations.registry.limits import Budget
 from tests.registry.memory import parse
 from tests.support.efforts import amounts
 

@@ -9,8 +9,8 @@ import fastavro
 import pytest
 from google.protobuf import message_factory
 
-from barnabas.registry.errors import AmbiguousMessageError, DataError
-from barnabas.registry.formats import Style
+from barnabas.operations.registry.errors import AmbiguousMessageError, DataError
+from barnabas.operations.registry.formats import Style
 from tests.registry.memory import parse, proto, record
 from tests.support.efforts import amounts
 

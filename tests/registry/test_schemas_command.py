@@ -10,8 +10,8 @@ from click.testing import CliRunner
 from confluent_kafka import Consumer, TopicPartition
 
 from barnabas.cli.root import root
-from barnabas.registry.client import RegistryClient
-from barnabas.registry.errors import Code, RegistryError
+from barnabas.operations.registry.client import RegistryClient
+from barnabas.operations.registry.errors import Code, RegistryError
 from barnabas.testing import KafkaBroker
 from harness.console import Visitor
 from harness.waiting import wait_until

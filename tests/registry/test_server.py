@@ -14,16 +14,16 @@ import pytest
 
 from barnabas.client import security
 from barnabas.client.errors import ClientError
-from barnabas.registry import changes, records, store
-from barnabas.registry.client import RegistryClient
-from barnabas.registry.errors import RegistryError
-from barnabas.registry.formats import Parser
-from barnabas.registry.formats.worker import WorkerParser
-from barnabas.registry.model import Schema
-from barnabas.registry.state import State
+from barnabas.operations.registry import changes, records, store
+from barnabas.operations.registry.client import RegistryClient
+from barnabas.operations.registry.errors import RegistryError
+from barnabas.operations.registry.formats import Parser
+from barnabas.operations.registry.formats.worker import WorkerParser
+from barnabas.operations.registry.model import Schema
+from barnabas.operations.registry.state import State
+from barnabas.operations.web.console.access import Target
+from barnabas.operations.web.registry_app import RegistryApp
 from barnabas.testing import KafkaBroker, KafkaCluster
-from barnabas.web.console.access import Target
-from barnabas.web.registry_app import RegistryApp
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.console import Visitor
 from harness.ports import reserved_port
@@ -231,7 +231,7 @@ def test_a_test_broker_has_started_only_when_its_registry_responds(tmp_path, mon
     started = tmp_path / "started"
     (tmp_path / "sitecustomize.py").write_text(
         "import sys, time\n"
-        "if 'barnabas.web' in sys.orig_argv:\n"
+        "if 'barnabas.operations.web' in sys.orig_argv:\n"
         "    time.sleep(1)\n"
         f"    print('late', file=open({str(started)!r}, 'a'), flush=True)\n"
     )
@@ -316,8 +316,12 @@ def test_the_registry_refuses_to_start_where_it_cannot_be_secured(address, setti
 
 
 def test_the_broker_and_cli_modules_do_not_import_the_registry():
-    modules = "barnabas.cli.serve, barnabas.server.broker, barnabas.web.startup, barnabas.cli.consume"
-    program = f"import sys, {modules}; print([one for one in sys.modules if 'barnabas.registry' in one])"
+    modules = (
+        "barnabas.cli.serve, barnabas.server.broker, barnabas.operations.web.startup, barnabas.cli.consume"
+    )
+    program = (
+        f"import sys, {modules}; print([one for one in sys.modules if 'barnabas.operations.registry' in one])"
+    )
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
 
 

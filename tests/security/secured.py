@@ -7,8 +7,8 @@ from click.testing import CliRunner
 from barnabas.base.clock import SystemClock
 from barnabas.cli.root import root
 from barnabas.net import local_client
+from barnabas.operations.web.metrics.security import security_families
 from barnabas.protocol import messages
-from barnabas.web.metrics.security import security_families
 from harness.broker import RECORDS_STAY
 from harness.security import AUTHORIZER, log_in, sasl_listener
 from harness.threaded_broker import ThreadedBroker

@@ -6,8 +6,8 @@ from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages as m
 from barnabas.security.authorizer import Authorizer
 from barnabas.security.resources import Operation, Resource
-from barnabas.sim.clock import ManualClock
 from harness.security import acl_request
+from harness.sim.clock import ManualClock
 
 TOPIC_OPERATIONS = "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS"
 

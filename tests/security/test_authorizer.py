@@ -9,7 +9,7 @@ from barnabas.protocol import messages as m
 from barnabas.security.acls import Acl, Pattern, Permission
 from barnabas.security.authorizer import Authorizer
 from barnabas.security.resources import Operation, Resource
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 
 CLIENTS = ["10.0.0.1", "10.0.1.1", "11.0.0.1", "::1", "fd00::1", "fe80::1%lo", ""]
 HOSTS = [*CLIENTS[:5], "*", "10.0.0.9/24", "10.0.0.0/8", "0.0.0.0/0", "::/0", "0:0::01", "fe80::/10", "a/b"]

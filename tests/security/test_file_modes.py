@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from barnabas.cli.root import root
-from barnabas.launcher.local_cluster import Node
+from barnabas.operations.launcher.local_cluster import Node
 from barnabas.system.modes import close_folder
 from barnabas.testing import KafkaBroker
 from barnabas.tiered.store import DirectoryStore

@@ -8,13 +8,13 @@ from ipaddress import ip_address
 import pytest
 from cryptography import x509
 
-from barnabas.launcher.kafka_controller import Jar
-from barnabas.launcher.maven import Repository
-from barnabas.registry.client import RegistryClient
-from barnabas.registry.errors import RegistryError
+from barnabas.operations.launcher.kafka_controller import Jar
+from barnabas.operations.launcher.maven import Repository
+from barnabas.operations.registry.client import RegistryClient
+from barnabas.operations.registry.errors import RegistryError
+from barnabas.operations.web.console.access import Target
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.documents import read_document
-from barnabas.web.console.access import Target
 from tests.security.http_server import serving
 from tests.security.login_cases import Identity
 

@@ -15,10 +15,10 @@ from barnabas.protocol.compression import Codec, decode
 from barnabas.protocol.records import encode_record
 from barnabas.quotas.clients import ClientQuotas, Window
 from barnabas.quotas.entities import PRODUCE
-from barnabas.sim.clock import ManualClock
 from harness.batches import build_batch
 from harness.large_requests import batch_of
 from harness.security import set_quota
+from harness.sim.clock import ManualClock
 from harness.waiting import wait_until
 from harness.wire import fetch_request, produce_request
 from tests.security.secured import Secured

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from barnabas.web.scrape import Scraper
+from barnabas.operations.web.scrape import Scraper
 from harness.share import ACCEPT, ShareRequests, acquired
 from harness.waiting import poll, wait_until
 from harness.wire import Wire

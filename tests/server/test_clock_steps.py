@@ -3,11 +3,11 @@
 import pytest
 
 from barnabas.client.cluster import Cluster
-from barnabas.diagnosis.collect import Collector
-from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.overview import verdict_of
-from barnabas.diagnosis.survey import RemoteEnds, Survey
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.collect import Collector
+from barnabas.operations.diagnosis.live import LiveSource
+from barnabas.operations.diagnosis.overview import verdict_of
+from barnabas.operations.diagnosis.survey import RemoteEnds, Survey
+from barnabas.operations.diagnosis.verdict import diagnose
 from barnabas.protocol import messages as m
 from harness.waiting import wait_until
 from harness.wire import Wire

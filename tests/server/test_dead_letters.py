@@ -16,11 +16,11 @@ from barnabas.cli.root import root
 from barnabas.fetch.share.dead_letter_batch import Letter, build_letters
 from barnabas.fetch.share.dead_letters import DeadLetterQueues
 from barnabas.net.local_client import ask, socket_path
+from barnabas.operations.web.metrics.shares import share_families
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches, parse_records
 from barnabas.protocol.record_batch_builder import BatchBuilder
-from barnabas.web.metrics.shares import share_families
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.kafka import ApacheKafka

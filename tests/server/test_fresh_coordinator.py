@@ -5,9 +5,9 @@ from contextlib import closing
 import pytest
 from confluent_kafka import OFFSET_INVALID, Consumer, TopicPartition
 
-from barnabas.backup.restoring import restore
 from barnabas.base.errors import ErrorCode as E
 from barnabas.base.uuids import uuid_text
+from barnabas.operations.backup.restoring import restore
 from barnabas.protocol import messages as m
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.produce import OFFSETS_TOPIC

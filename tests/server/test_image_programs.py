@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from barnabas.image import health
-from barnabas.image.links import install
-from barnabas.image.options import run_tool
+from barnabas.cli.container import health
+from barnabas.cli.container.links import install
+from barnabas.cli.container.options import run_tool
 from barnabas.testing import KafkaBroker, KafkaCluster
 from harness.waiting import poll
 
@@ -188,8 +188,8 @@ def test_a_container_that_sets_listeners_needs_a_broker_whatever_starts_it(tmp_p
 
 
 def test_the_command_in_the_containerfile_installs_the_programs(tmp_path):
-    subprocess.run([sys.executable, "-m", "barnabas.image.links", tmp_path], check=True)
-    assert "from barnabas.image.main" in (tmp_path / "opt/barnabas/libexec/entrypoint").read_text()
+    subprocess.run([sys.executable, "-m", "barnabas.cli.container.links", tmp_path], check=True)
+    assert "from barnabas.cli.container.main" in (tmp_path / "opt/barnabas/libexec/entrypoint").read_text()
 
 
 @pytest.mark.parametrize("is_image", [True, False])

@@ -6,8 +6,8 @@ from barnabas.base.errors import ErrorCode
 from barnabas.config.policy import BrokerPolicy
 from barnabas.config.status import APPLIED, ON_CONTROLLER
 from barnabas.controller.partition_limit import ALWAYS_CREATED
+from barnabas.operations.registry.records import TOPIC as SCHEMAS_TOPIC
 from barnabas.protocol import messages as m
-from barnabas.registry.records import TOPIC as SCHEMAS_TOPIC
 from barnabas.replica.produce import INTERNAL_TOPICS
 from harness.cluster import topic_request
 from harness.threaded_broker import ThreadedBroker

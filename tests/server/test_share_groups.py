@@ -12,9 +12,9 @@ from click.testing import CliRunner
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.root import root
 from barnabas.net.local_client import ask, socket_path
+from barnabas.operations.web.metrics.shares import share_families
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import crc_matches, iter_batches
-from barnabas.web.metrics.shares import share_families
 from harness import security
 from harness.batches import current_batch
 from harness.broker import NO_SYNC, BarnabasBroker

@@ -17,12 +17,12 @@ from barnabas.client.cluster import Cluster
 from barnabas.coordinator.streams.topology import InternalTopic
 from barnabas.handlers.api import streams_topics
 from barnabas.net import local_client
+from barnabas.operations.web.metrics.groups import group_families
 from barnabas.protocol import messages as m
-from barnabas.sim.clock import ManualClock
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.timing.steps import StepRunner, wait_for
-from barnabas.web.metrics.groups import group_families
 from harness.security import add_acls, quota_request
+from harness.sim.clock import ManualClock
 from harness.streams import RETRIABLE, StreamsMember, describe, round_is_quiet, subtopology, topology
 from harness.waiting import poll, wait_until
 from tests.security.secured import Secured

@@ -7,9 +7,9 @@ from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.metadata.formatting import LogDirs, open_log_dirs
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.metadata_log import MetadataLog, MetadataLogConfig
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log_directory import LogDirectory
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.seeded_entropy import SeededEntropy
 
 DIRECTORY = "/data"

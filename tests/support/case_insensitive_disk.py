@@ -1,6 +1,6 @@
 """A simulated disk that ignores case and preserves it, as the default volumes of macOS and Windows do."""
 
-from barnabas.sim.disk import MemoryDisk
+from harness.sim.disk import MemoryDisk
 
 
 class CaseInsensitiveDisk(MemoryDisk):

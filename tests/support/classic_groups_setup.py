@@ -19,8 +19,8 @@ from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard_timers import ShardTimers
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
-from barnabas.sim.clock import ManualClock
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.sim.clock import ManualClock
 from tests.support.seeded_entropy import SeededEntropy
 
 GROUP = "g"

@@ -6,8 +6,6 @@ from itertools import count
 from typing import Any
 
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.compaction.cleaning import InProcessCleaning
 from barnabas.storage.compaction.task import (
     Cleaning,
@@ -27,6 +25,8 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
 from harness.batches import build_batch
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.steps import result_of
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID

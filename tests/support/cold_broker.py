@@ -2,11 +2,11 @@
 
 from collections.abc import Callable
 
-from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.system.cold_reads import ColdReads
 from harness.batches import TIMESTAMP_MS
+from harness.sim.clock import ManualClock
 from tests.support.replica_setup import BATCH_BYTES, TOPIC, TOPIC_ID, Broker, batch
 
 BATCHES = 200

@@ -10,8 +10,6 @@ from barnabas.protocol.control_records import ControlType, build_end_txn_batch, 
 from barnabas.protocol.record_batch import BatchHeader, iter_batches, parse_records
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.protocol.records import Record
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.compaction.cleaning import InProcessCleaning
 from barnabas.storage.compaction.task import (
     ActiveProducer,
@@ -23,6 +21,8 @@ from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.indexes.time_index import TimeIndex
 from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
 from barnabas.storage.segment import SEGMENT_SUFFIXES, file_stem
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 
 PATH = "/data/t-0"
 NOW_MS = 1_700_000_100_000

@@ -9,7 +9,7 @@ from barnabas.admin_socket.explain.request import explain
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.config.settings import load_settings
-from barnabas.offline.directory_view import view_partition
+from barnabas.operations.offline.directory_view import view_partition
 from barnabas.protocol import messages
 from barnabas.system.disk import OsDisk
 from harness.batches import current_batch

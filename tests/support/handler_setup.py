@@ -14,7 +14,7 @@ from barnabas.handlers.services import HandlerSettings, Services
 from barnabas.metadata.image import Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import frames, messages
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 from tests.support.connections import SocketlessConnection
 
 TOPIC_ID = bytes(range(16))

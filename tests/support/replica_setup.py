@@ -23,8 +23,6 @@ from barnabas.replica.fetch import (
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartition
 from barnabas.replica.replica_manager import ReplicaManager
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.loading.evidence import without_checkpoints
 from barnabas.storage.loading.recovery import OpeningLog, open_log
@@ -36,6 +34,8 @@ from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 from harness.batches import build_batch
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 
 LOCAL_ID = 1
 TOPIC = "events"

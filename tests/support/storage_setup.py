@@ -4,8 +4,6 @@ from dataclasses import replace
 from typing import Any
 
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.loading.evidence import without_checkpoints
 from barnabas.storage.loading.recovery import OpeningLog, OpenResult, open_log
@@ -15,6 +13,8 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.system.disk import Disk
 from harness.batches import build_batch
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 
 TOPIC_ID = bytes(range(16))
 FIRST_TIMESTAMP = 1_700_000_000_000

@@ -7,8 +7,8 @@ import errno
 import re
 from functools import lru_cache
 
-from barnabas.sim.disk import MemoryFile
 from barnabas.system.windows_disk import WindowsDisk
+from harness.sim.disk import MemoryFile
 from tests.support.case_insensitive_disk import CaseInsensitiveDisk
 
 EXTENDED = "\\\\?\\"

@@ -13,8 +13,8 @@ from click.testing import CliRunner
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.cli.root import root
+from barnabas.operations.web.metrics.tiered import tiered_families
 from barnabas.protocol import messages as m
-from barnabas.web.metrics.tiered import tiered_families
 from harness.batches import TIMESTAMP_MS, build_batch
 from harness.broker import BarnabasBroker
 from harness.threaded_broker import ThreadedBroker

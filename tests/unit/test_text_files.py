@@ -14,7 +14,7 @@ from barnabas.config.settings import SettingsError, load_settings
 from barnabas.exploration import options
 from barnabas.net.tls_config import StoreConfig, TlsConfigError
 from barnabas.net.tls_stores import read_trusted
-from barnabas.registry.schema_files import read_schema
+from barnabas.operations.registry.schema_files import read_schema
 from barnabas.security.errors import SecurityConfigError
 from barnabas.security.jaas import read_jaas_file
 from barnabas.security.krb5_conf import apply_java_view, realm_of_host

@@ -1,6 +1,6 @@
 """Generate docs/reference/metrics.md from the definitions: `python -m tools.generate.metrics [--check]`."""
 
-from barnabas.web.metrics.broker import AREAS
+from barnabas.operations.web.metrics.broker import AREAS
 from tools.generate.output import ROOT, write_or_check
 
 PAGE = ROOT / "docs" / "reference" / "metrics.md"

@@ -9,10 +9,6 @@ from dataclasses import asdict
 
 import click
 
-from barnabas.backup.copying import OnProgress
-from barnabas.backup.restoring import Restored, restore
-from barnabas.backup.source import BackupError
-from barnabas.backup.taking import Backup, back_up
 from barnabas.base.quantities import counted, size_text
 from barnabas.cli.doctor_command import silence_logging
 from barnabas.cli.options import Duration, output_option
@@ -20,6 +16,10 @@ from barnabas.cli.output import print_json, print_line, print_notice, print_warn
 from barnabas.cli.progress import draw
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
+from barnabas.operations.backup.copying import OnProgress
+from barnabas.operations.backup.restoring import Restored, restore
+from barnabas.operations.backup.source import BackupError
+from barnabas.operations.backup.taking import Backup, back_up
 from barnabas.storage.backup_marks import moment_text
 from barnabas.storage.expiry_hold_file import hold_notice
 from barnabas.system.owners import parse_owner

@@ -42,10 +42,10 @@ from barnabas.client.visibility import Visibility
 from barnabas.config.definitions import broker_definition
 from barnabas.config.policy import unknown_reason
 from barnabas.config.syncing import FLUSH_MESSAGES, NEVER, NO_SYNC_CONFLICT
-from barnabas.launcher.errors import LaunchError
-from barnabas.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, LocalCluster
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
+from barnabas.operations.launcher.errors import LaunchError
+from barnabas.operations.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, LocalCluster
 from barnabas.system.disk import OsDisk
 from barnabas.system.features import PLATFORM_WARNING
 from barnabas.system.ready_marker import set_ready_marker
@@ -148,8 +148,8 @@ def _kafka_controller() -> list[str]:
     from rich.console import Console
     from rich.progress import DownloadColumn, Progress
 
-    from barnabas.launcher.kafka_controller import controller_command, pinned_jars
-    from barnabas.launcher.maven import central_repository
+    from barnabas.operations.launcher.kafka_controller import controller_command, pinned_jars
+    from barnabas.operations.launcher.maven import central_repository
 
     program = controller_command()
     if missing := [jar for jar in pinned_jars() if not jar.is_cached()]:
@@ -463,7 +463,7 @@ def convert(*, data_dir: str, controller_dir: str, controller_id: int, controlle
     Examples:
       barnabas cluster convert ./data --controller-dir ./controller
     """
-    from barnabas.offline import conversion
+    from barnabas.operations.offline import conversion
 
     try:
         host, port = parse_address(controller_address, default_port=None)

@@ -337,7 +337,7 @@ def _completed(wanted: RecordFilter, decoder: PartDecoder | None, from_time_ms: 
     """Return a filter that sees records as they are displayed."""
     wanted = replace(wanted, from_time_ms=from_time_ms)
     if wanted.headers:
-        from barnabas.redrive.dead_letters import BINARY_NUMBERS
+        from barnabas.operations.redrive.dead_letters import BINARY_NUMBERS
 
         wanted = replace(wanted, number_headers=BINARY_NUMBERS)
     if decoder is None:

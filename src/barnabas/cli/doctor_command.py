@@ -20,10 +20,22 @@ from barnabas.cli.output import (
     print_table,
 )
 from barnabas.config.tiered_checks import store_problem
-from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine, missing_logs
-from barnabas.offline.doctor.findings import MISSING_START, Finding, Fix, Loss, PartitionReport, Severity
-from barnabas.offline.doctor.remote import examine_remote
-from barnabas.offline.doctor.scope import Scope
+from barnabas.operations.offline.doctor.examination import (
+    CannotExamineError,
+    Examination,
+    examine,
+    missing_logs,
+)
+from barnabas.operations.offline.doctor.findings import (
+    MISSING_START,
+    Finding,
+    Fix,
+    Loss,
+    PartitionReport,
+    Severity,
+)
+from barnabas.operations.offline.doctor.remote import examine_remote
+from barnabas.operations.offline.doctor.scope import Scope
 from barnabas.storage.repair.survey import NO_END
 from barnabas.tiered.store import StoreError, open_store
 
@@ -218,9 +230,9 @@ def _repair(
     scope: Scope,
     jobs: int,
 ) -> int:
-    from barnabas.offline.doctor.findings import CannotRepairError
-    from barnabas.offline.doctor.repair import repair
-    from barnabas.offline.doctor.restore import repair_from, restore_partition
+    from barnabas.operations.offline.doctor.findings import CannotRepairError
+    from barnabas.operations.offline.doctor.repair import repair
+    from barnabas.operations.offline.doctor.restore import repair_from, restore_partition
 
     findings = _summary_json(found)["findings"]
     try:

@@ -10,8 +10,8 @@ from barnabas.base.quantities import counted
 from barnabas.cli.exit_codes import EXIT_FAILURE
 from barnabas.cli.options import lines_output_option
 from barnabas.cli.output import print_json, print_line
-from barnabas.offline.dump.directory import DumpOptions, dump_file, files_under
-from barnabas.offline.dump.findings import Findings, Problem, Row, Tally
+from barnabas.operations.offline.dump.directory import DumpOptions, dump_file, files_under
+from barnabas.operations.offline.dump.findings import Findings, Problem, Row, Tally
 from barnabas.system.disk import OsDisk
 
 

@@ -30,8 +30,8 @@ from barnabas.client import admin, groups, offset_reset, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import TopicPartition
-from barnabas.diagnosis.overview import topics_read_by
-from barnabas.diagnosis.sessions import session_notice
+from barnabas.operations.diagnosis.overview import topics_read_by
+from barnabas.operations.diagnosis.sessions import session_notice
 
 
 class TopicPartitions(ParamType):

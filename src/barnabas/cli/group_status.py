@@ -8,12 +8,12 @@ import click
 
 from barnabas.cli.exit_codes import EXIT_GROUP_PROBLEM, EXIT_GROUP_UNKNOWN
 from barnabas.client.cluster import Cluster
-from barnabas.diagnosis.collect import Collector
-from barnabas.diagnosis.findings import Status
-from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.overview import NO_CAUSE, PROBLEMS, Verdict, collect_all, verdict_of
-from barnabas.diagnosis.thresholds import WATCH_MS
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.collect import Collector
+from barnabas.operations.diagnosis.findings import Status
+from barnabas.operations.diagnosis.live import LiveSource
+from barnabas.operations.diagnosis.overview import NO_CAUSE, PROBLEMS, Verdict, collect_all, verdict_of
+from barnabas.operations.diagnosis.thresholds import WATCH_MS
+from barnabas.operations.diagnosis.verdict import diagnose
 
 _BUDGET_S: Final = 3.0
 

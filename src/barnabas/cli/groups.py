@@ -16,8 +16,8 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import GroupMember, TopicPartition
 from barnabas.client.visibility import Visibility
-from barnabas.diagnosis.lag import PartitionLag, partition_lags
-from barnabas.diagnosis.waiting_records import lag_times_ms
+from barnabas.operations.diagnosis.lag import PartitionLag, partition_lags
+from barnabas.operations.diagnosis.waiting_records import lag_times_ms
 
 STATES = (
     "Empty",

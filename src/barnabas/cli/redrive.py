@@ -38,11 +38,11 @@ from barnabas.client import purge
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.selection import Selection
-from barnabas.redrive.choices import ChoiceNeededError
-from barnabas.redrive.dead_letters import OwnHeaders
-from barnabas.redrive.decision import FACTS
-from barnabas.redrive.run import Redrive, Tally, twice_texts
-from barnabas.redrive.unsent_letters import sent_spans
+from barnabas.operations.redrive.choices import ChoiceNeededError
+from barnabas.operations.redrive.dead_letters import OwnHeaders
+from barnabas.operations.redrive.decision import FACTS
+from barnabas.operations.redrive.run import Redrive, Tally, twice_texts
+from barnabas.operations.redrive.unsent_letters import sent_spans
 
 _WHICH = "Where they differ, send the origin's record instead of the letter?"
 _HINTS = {

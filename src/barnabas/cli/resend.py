@@ -36,17 +36,17 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
 from barnabas.client.record_json import record_document
 from barnabas.client.selection import read_record
-from barnabas.redrive.dead_letters import OwnHeaders
-from barnabas.redrive.decision import Item
-from barnabas.redrive.resend import Copy, require_committed, resend, with_edits_named
-from barnabas.redrive.run import mark_resent, prepare_letter
-from barnabas.registry import editing, serde
-from barnabas.registry.errors import DataError
-from barnabas.registry.formats import Parsed, Style
+from barnabas.operations.redrive.dead_letters import OwnHeaders
+from barnabas.operations.redrive.decision import Item
+from barnabas.operations.redrive.resend import Copy, require_committed, resend, with_edits_named
+from barnabas.operations.redrive.run import mark_resent, prepare_letter
+from barnabas.operations.registry import editing, serde
+from barnabas.operations.registry.errors import DataError
+from barnabas.operations.registry.formats import Parsed, Style
 from barnabas.system.whole_file import read_whole
 
 if TYPE_CHECKING:
-    from barnabas.registry.formats.protobuf_files import LocalMessage
+    from barnabas.operations.registry.formats.protobuf_files import LocalMessage
 
 _NUMBER = click.IntRange(0, 2**63 - 1)
 _EXACT = "--raw keeps every byte"

@@ -21,9 +21,9 @@ from barnabas.client.record_json import record_document
 from barnabas.protocol.record_walk import may_start_with_zero
 
 if TYPE_CHECKING:
-    from barnabas.registry.client import RegistryClient
-    from barnabas.registry.formats.protobuf_files import LocalMessage
-    from barnabas.registry.model import Schema
+    from barnabas.operations.registry.client import RegistryClient
+    from barnabas.operations.registry.formats.protobuf_files import LocalMessage
+    from barnabas.operations.registry.model import Schema
 
 REGISTRY_VARIABLE = "BARNABAS_SCHEMA_REGISTRY"
 _WARNINGS_MAX = 10
@@ -106,7 +106,7 @@ def local_messages(paths: Sequence[Path], key: str | None, value: str | None) ->
             raise click.UsageError(f"--{'key' if key else 'value'}-message needs --proto")
         return {}
     _require_packages("--proto")
-    from barnabas.registry.formats.protobuf_files import LocalMessages
+    from barnabas.operations.registry.formats.protobuf_files import LocalMessages
 
     try:
         messages = LocalMessages(paths)
@@ -125,7 +125,7 @@ def local_messages(paths: Sequence[Path], key: str | None, value: str | None) ->
 
 
 def _require_packages(option: str) -> None:
-    from barnabas.registry.formats import missing_packages
+    from barnabas.operations.registry.formats import missing_packages
 
     if missing := missing_packages():
         raise CommandFailed(f"{option} needs {missing}")
@@ -133,8 +133,8 @@ def _require_packages(option: str) -> None:
 
 def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> "RegistryClient":
     """Return a client. Only one that `parses` schemas needs the `registry` extra."""
-    from barnabas.registry.client import RegistryClient
-    from barnabas.registry.login import registry_login, registry_url
+    from barnabas.operations.registry.client import RegistryClient
+    from barnabas.operations.registry.login import registry_login, registry_url
 
     if parses:
         _require_packages("--schema-registry")
@@ -170,9 +170,9 @@ class PartDecoder:
         *,
         key_window: WindowFormat | None,
     ) -> None:
-        from barnabas.registry import serde
-        from barnabas.registry.errors import DataError
-        from barnabas.registry.formats import Style
+        from barnabas.operations.registry import serde
+        from barnabas.operations.registry.errors import DataError
+        from barnabas.operations.registry.formats import Style
 
         self._schema_id, self._data_error = serde.schema_id, DataError
         self._decoder, self._messages, self._warnings = None, messages or {}, 0
@@ -381,8 +381,8 @@ class Encoder:
             raise click.UsageError(f"--{given[0].replace('_', '-')} needs --schema-registry{other}")
         if not given:
             return
-        from barnabas.registry.errors import Code, RegistryError
-        from barnabas.registry.formats import Style
+        from barnabas.operations.registry.errors import Code, RegistryError
+        from barnabas.operations.registry.formats import Style
 
         client = registry_client(options["schema_registry"], timeout_s)
         style = Style(map_entries=options.get("map_entries"), warn=functools.cache(_warn))
@@ -435,7 +435,7 @@ class Encoder:
     def _encoders_of(self, record: InputRecord) -> Mapping[str, Callable[..., bytes]]:
         if self._by_id is None or not record.schema_ids:
             return self._encoders
-        from barnabas.registry.errors import RegistryError
+        from barnabas.operations.registry.errors import RegistryError
 
         try:
             return self._encoders | {part: self._by_id(number) for part, number in record.schema_ids}
@@ -467,7 +467,7 @@ def _warn(text: str) -> None:
 
 
 def read_schema_file(path: Path) -> "Schema":
-    from barnabas.registry.schema_files import read_schema
+    from barnabas.operations.registry.schema_files import read_schema
 
     try:
         return read_schema(path)

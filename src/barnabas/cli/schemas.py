@@ -17,10 +17,10 @@ from barnabas.cli.options import BootstrapServers, Duration, ParamType, output_o
 from barnabas.cli.output import Column, print_json, print_line, print_notice, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import REGISTRY_VARIABLE, read_schema_file, registry_client
-from barnabas.registry.difference import difference, extra_lines, shown_text
-from barnabas.registry.errors import RegistryError
-from barnabas.registry.model import LEVELS, Reference, Schema
-from barnabas.registry.subjects import Subjects, SubjectVersion
+from barnabas.operations.registry.difference import difference, extra_lines, shown_text
+from barnabas.operations.registry.errors import RegistryError
+from barnabas.operations.registry.model import LEVELS, Reference, Schema
+from barnabas.operations.registry.subjects import Subjects, SubjectVersion
 
 Command = Callable[..., None]
 

@@ -28,11 +28,11 @@ if TYPE_CHECKING:
     from types import FrameType
 
     from barnabas.config.settings import Settings
+    from barnabas.operations.web.metrics_process import MetricsProcess
     from barnabas.server.broker import Broker
     from barnabas.server.controller_node import ControllerServer
     from barnabas.storage.loading.scans import RecoveryProgress
     from barnabas.testing.seed import Seed
-    from barnabas.web.metrics_process import MetricsProcess
 
 _WEB_LISTENERS = ("metrics.listener", "console.listener", "schema.registry.listener")
 _LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
@@ -175,7 +175,7 @@ def _reporting_login_problems(
     text = settings.text("metrics.listener")
     if not (text and settings.is_clustered and isinstance(node, Broker)):
         return nullcontext()
-    from barnabas.web.startup_health import serving_problems
+    from barnabas.operations.web.startup_health import serving_problems
 
     return serving_problems(bind_address("metrics.listener", text), node.login_problems)
 
@@ -267,8 +267,8 @@ def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | 
                 _warn(f"{key} has no effect without {prefix}.listener")
     if metrics is None and console is None and registry is None:
         return None
-    from barnabas.web.metrics_process import MetricsError
-    from barnabas.web.startup import start_web
+    from barnabas.operations.web.metrics_process import MetricsError
+    from barnabas.operations.web.startup import start_web
 
     try:
         return start_web(settings, broker, metrics=metrics, console=console, registry=registry)

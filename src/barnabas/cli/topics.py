@@ -30,7 +30,7 @@ from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import Selection, is_internal_name, user_topic
 from barnabas.metadata.image_types import ConfigResourceType
-from barnabas.redrive.unsent_letters import count_unsent
+from barnabas.operations.redrive.unsent_letters import count_unsent
 
 _TYPE_THE_NAME = "This cannot be undone. Type the topic's name"
 

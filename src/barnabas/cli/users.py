@@ -138,7 +138,7 @@ def _create_offline(
     from barnabas.cli.serve import UsageError, settings_of
     from barnabas.cli.serve_options import ServeOptions
     from barnabas.metadata.records import MetadataError
-    from barnabas.offline.first_users import add_first_user
+    from barnabas.operations.offline.first_users import add_first_user
 
     salts = {SCRAM[one]: secrets.token_bytes(SALT_BYTES) for one in mechanisms}
     credentials = [

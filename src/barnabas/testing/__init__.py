@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from barnabas.client.consumer import ConsumedRecord
     from barnabas.client.errors import ClientError
-    from barnabas.registry.errors import RegistryError
+    from barnabas.operations.registry.errors import RegistryError
     from barnabas.testing.faults import Faults, Rule
     from barnabas.testing.kafka import KafkaBroker, KafkaCluster
     from barnabas.testing.node import Node

@@ -12,11 +12,11 @@ from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
 from barnabas.client.errors import BrokerError, ClientError
-from barnabas.diagnosis.collect import Collector
-from barnabas.diagnosis.findings import Diagnosis, Status
-from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import NoBrokerError, socket_path
+from barnabas.operations.diagnosis.collect import Collector
+from barnabas.operations.diagnosis.findings import Diagnosis, Status
+from barnabas.operations.diagnosis.live import LiveSource
+from barnabas.operations.diagnosis.verdict import diagnose
 from barnabas.testing.node import Node
 from barnabas.testing.traffic import Used
 

@@ -16,8 +16,8 @@ try:
 except ImportError:
     raise ImportError(f"metrics need {install_hint('web')}") from None
 
-from barnabas.web.metrics.broker import METRICS
-from barnabas.web.scrape import Scraper
+from barnabas.operations.web.metrics.broker import METRICS
+from barnabas.operations.web.scrape import Scraper
 
 
 def read(admin_socket: str, pid: int) -> list[Sample]:

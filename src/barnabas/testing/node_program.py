@@ -17,6 +17,8 @@ from typing import IO, Any, Final
 from barnabas.config.settings import Settings, load_settings
 from barnabas.config.sources import SettingsError, SettingSource
 from barnabas.config.status import APPLIED
+from barnabas.operations.web.metrics_process import MetricsError, MetricsProcess
+from barnabas.operations.web.startup import start_web
 from barnabas.protocol import messages
 from barnabas.server import hidden_settings
 from barnabas.server.broker import StartError
@@ -24,8 +26,6 @@ from barnabas.server.controller_node import ControllerServer
 from barnabas.system import disk, file_calls, sync_threads
 from barnabas.testing.injection import FaultBroker, ShiftedClock
 from barnabas.testing.node_settings import HOST, INTERNAL_LISTENER, INTERNAL_USER
-from barnabas.web.metrics_process import MetricsError, MetricsProcess
-from barnabas.web.startup import start_web
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
 """Matches the environment variables, such as `KAFKA_*`, that a test broker must not read as its settings.

@@ -17,14 +17,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from barnabas.registry import api, changes, serde
-from barnabas.registry.errors import AmbiguousMessageError, DataError
-from barnabas.registry.errors import RegistryError as RegistryError  # noqa: PLC0414 - public in this package
-from barnabas.registry.formats import Parsed, Parser, Style
-from barnabas.registry.model import AVRO, JSON, LATEST, PROTOBUF, Reference, Schema
-from barnabas.registry.schema_files import read_schema
-from barnabas.registry.state import State
-from barnabas.registry.store import Store
+from barnabas.operations.registry import api, changes, serde
+from barnabas.operations.registry.errors import AmbiguousMessageError, DataError
+from barnabas.operations.registry.errors import RegistryError as RegistryError  # noqa: PLC0414 - public in this package
+from barnabas.operations.registry.formats import Parsed, Parser, Style
+from barnabas.operations.registry.model import AVRO, JSON, LATEST, PROTOBUF, Reference, Schema
+from barnabas.operations.registry.schema_files import read_schema
+from barnabas.operations.registry.state import State
+from barnabas.operations.registry.store import Store
 from barnabas.testing import arguments
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from barnabas.config.java_regex import compile_java, syntax_error
-from barnabas.registry.formats.json_patterns import Search
-from barnabas.registry.limits import Budget
+from barnabas.operations.registry.formats.json_patterns import Search
+from barnabas.operations.registry.limits import Budget
 from harness import toolchain
 
 PIECES = r"""

@@ -19,10 +19,10 @@ from barnabas.metadata.features import SUPPORTED_FEATURES
 from barnabas.metadata.image import DIRECTORY_LOST, MetadataDelta, MetadataImage
 from barnabas.protocol import messages as m
 from barnabas.server.controller_node import ControllerNode
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.timing.timer_wheel import TimerWheel
 from harness.security import AUTHORIZER, acl_request
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from harness.wire import decode_response, frame_of
 from tests.support.seeded_entropy import SeededEntropy
 

@@ -9,7 +9,7 @@ from barnabas.coordinator.classic.group import TRANSITIONS, ClassicGroup, Classi
 from barnabas.coordinator.classic.protocols import select_protocol, subscribed_topics
 from barnabas.coordinator.model.group import GroupType
 from barnabas.protocol import messages
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 from tests.support.classic_groups_setup import ClassicDriver, subscription
 
 COMMIT_MS = 1_600_000_000_000

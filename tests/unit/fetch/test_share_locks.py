@@ -7,7 +7,7 @@ from barnabas.config.share_group import ShareGroupConfig
 from barnabas.fetch.share.in_flight import ACQUIRED, AVAILABLE, InFlight
 from barnabas.fetch.share.partition import ShareContext, SharePartition
 from barnabas.fetch.share.service import ShareService
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 
 
 def test_no_new_offset_is_fetched_at_the_limit_of_in_flight_records():

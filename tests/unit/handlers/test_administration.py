@@ -13,7 +13,7 @@ from barnabas.handlers.routes import ROUTES
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.sim.disk import SPACE_BYTES
+from harness.sim.disk import SPACE_BYTES
 from tests.support.handler_setup import Peer, replay
 from tests.support.replica_setup import batch
 from tests.unit.handlers.administered import DIRECTORIES, administered

@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 
 from barnabas.base.durations import BUCKETS, bucket_end_us, bucket_of
 from barnabas.handlers.request_times import RequestTimes, count_request
+from barnabas.operations.web.recent import WINDOW_US, PhaseTimes, RecentTimes
 from barnabas.protocol import frames
 from barnabas.protocol import messages as m
 from barnabas.replica.fetch import FetchOutcome, FetchReason
-from barnabas.web.recent import WINDOW_US, PhaseTimes, RecentTimes
 from tests.support.handler_setup import Peer, services_with
 
 

@@ -15,9 +15,9 @@ from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.metadata.quorum_state import read_quorum_state
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.snapshots import BOOTSTRAP_ID, read_snapshot, read_snapshot_file
-from barnabas.sim.disk import MemoryDisk
 from barnabas.system.disk import write_file_durably
 from harness.batches import build_batch
+from harness.sim.disk import MemoryDisk
 from tests.support.broker_node import CONTROLLER, DIRECTORY, Node
 from tests.support.seeded_entropy import SeededEntropy
 

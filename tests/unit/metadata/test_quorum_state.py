@@ -13,7 +13,7 @@ from barnabas.metadata.quorum_state import (
     write_quorum_state,
 )
 from barnabas.metadata.records import MetadataError
-from barnabas.sim.disk import MemoryDisk
+from harness.sim.disk import MemoryDisk
 
 PIECES = st.sampled_from(
     ["{", "}", "[", "]", ",", ":", '"', "\\", " ", "-", "0", "1", "12", "007", "1.5", "1e3", "null", "true",

@@ -7,10 +7,10 @@ import pytest
 from barnabas.net.connection import Connection, ConnectionState
 from barnabas.net.listener_config import FetchMode, ListenerConfig
 from barnabas.net.output import SHARED_TURN_BYTES
-from barnabas.sim.clock import ManualClock
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLOUT, EPOLLRDHUP
 from barnabas.system.region import FileSlice, LeasedFile
+from harness.sim.clock import ManualClock
 from tests.unit.net.doubles import RESET, Bench, MemoryFile
 
 CONTENT = bytes(range(256)) * 12_000

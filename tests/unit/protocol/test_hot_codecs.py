@@ -15,9 +15,9 @@ from barnabas.protocol import messages
 from barnabas.protocol.messages import Message
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.region import FileSlice, LeasedFile
+from harness.sim.disk import MemoryDisk
 from tests.support.reference_encoders import encode_fetch_response, encode_produce_response
 
 int16 = st.integers(-(1 << 15), (1 << 15) - 1)

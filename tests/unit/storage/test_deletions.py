@@ -4,9 +4,9 @@ from collections import deque
 
 import pytest
 
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PATHS_AT_ONCE, PendingDeletions
 from barnabas.system.worker import Done, Work
+from harness.sim.disk import MemoryDisk
 
 
 class Host:

@@ -13,13 +13,13 @@ import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk, MemoryFile
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_notes import SYNCED_FILE
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk, MemoryFile
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 

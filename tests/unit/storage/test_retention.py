@@ -9,14 +9,14 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage import retention
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager, LogManagerConfig
 from barnabas.storage.segment_age import read_max_timestamp
 from barnabas.system.worker import Done, Work, run_inline
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 

@@ -5,11 +5,11 @@ import struct
 
 import pytest
 
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk, MemoryFile
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice, ends_soundly
 from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice, LeasedFile
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk, MemoryFile
 from tests.support.storage_setup import batch
 
 COUNTS = (3, 2, 4, 1, 5)

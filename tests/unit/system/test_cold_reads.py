@@ -6,11 +6,11 @@ from functools import partial
 import pytest
 
 from barnabas.base.limits import COLD_STREAM_FILES_MAX
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk, MemoryFile
 from barnabas.system.cold_reads import AHEAD_BYTES_MIN, ColdReadError, ColdReads
 from barnabas.system.region import LeasedFile
 from barnabas.system.worker import WorkerPool
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk, MemoryFile
 
 KIB = 1024
 RANGE_BYTES = 64 * KIB

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from barnabas.sim.disk import MemoryDisk
 from barnabas.system.disk import Disk
 from barnabas.system.overlay_disk import OverlayDisk
+from harness.sim.disk import MemoryDisk
 
 NAMES = ("/d/a", "/d/b", "/d/c")
 

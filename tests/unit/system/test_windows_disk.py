@@ -7,10 +7,10 @@ import pytest
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
-from barnabas.sim.disk import MemoryDisk
 from barnabas.system.windows_disk import UNLINKED_PREFIX, WindowsDisk, extended_path
 from harness.batches import build_batch
 from harness.cluster import topic_request
+from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.stage import Stage, values_of
 from tests.support.case_insensitive_disk import CaseInsensitiveDisk

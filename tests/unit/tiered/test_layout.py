@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 from barnabas.base.errors import ApiError
 from barnabas.config.tiered_checks import store_problem
 from barnabas.protocol.checksum import crc32c
-from barnabas.sim.disk import MemoryDisk
 from barnabas.tiered.chunks import cut_chunk
 from barnabas.tiered.layout import Chunk, Manifest, RemoteSegment, SegmentIndex, topic_prefix
 from barnabas.tiered.store import CorruptObjectError
+from harness.sim.disk import MemoryDisk
 from tests.support.storage_setup import batch
 
 SEGMENT = RemoteSegment(

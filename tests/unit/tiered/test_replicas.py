@@ -12,8 +12,6 @@ from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.partition import Partition
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.retention import RetentionRules, delete_expired
@@ -29,6 +27,8 @@ from barnabas.tiered.task import PartitionTask
 from barnabas.tiered.topics import TieredTopics
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.token_bucket import Bucket
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.efforts import seeds
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import LogHarness, batch, marker

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from barnabas.base.timeline import HOLD_MS, Timeline, utc_text
-from barnabas.sim.clock import ManualClock
+from harness.sim.clock import ManualClock
 
 YEAR_MS = 365 * 86_400_000
 

@@ -24,13 +24,13 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.replication import cut_off_notice
 from barnabas.client.visibility import Visibility
-from barnabas.diagnosis.collect import Collector
-from barnabas.diagnosis.evidence import Evidence
-from barnabas.diagnosis.findings import Cause, Diagnosis, Status, duration, some
-from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.overview import NO_CAUSE, collect_all, needs_watching, rank, verdict_of
-from barnabas.diagnosis.thresholds import MIN_DURATION_MS, WATCH_MS
-from barnabas.diagnosis.verdict import diagnose
+from barnabas.operations.diagnosis.collect import Collector
+from barnabas.operations.diagnosis.evidence import Evidence
+from barnabas.operations.diagnosis.findings import Cause, Diagnosis, Status, duration, some
+from barnabas.operations.diagnosis.live import LiveSource
+from barnabas.operations.diagnosis.overview import NO_CAUSE, collect_all, needs_watching, rank, verdict_of
+from barnabas.operations.diagnosis.thresholds import MIN_DURATION_MS, WATCH_MS
+from barnabas.operations.diagnosis.verdict import diagnose
 
 _DEADLINE_S = 13.0
 _REQUEST_TIMEOUT_S = 3.0

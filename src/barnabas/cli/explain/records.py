@@ -9,8 +9,8 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.key_formats import likely_formats
 from barnabas.client.selection import read_record
-from barnabas.diagnosis.decoded_records import decoded_records
-from barnabas.diagnosis.findings import Diagnosis
+from barnabas.operations.diagnosis.decoded_records import decoded_records
+from barnabas.operations.diagnosis.findings import Diagnosis
 
 
 def with_decoded_records(

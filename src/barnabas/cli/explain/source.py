@@ -111,7 +111,7 @@ def explain_directory(options: ServeOptions, fields: dict[str, Any]) -> dict[str
     from barnabas.base.clock import SystemClock
     from barnabas.base.entropy import SystemEntropy
     from barnabas.metadata.records import MetadataError
-    from barnabas.offline.directory_view import DirectoryViewError, view_partition
+    from barnabas.operations.offline.directory_view import DirectoryViewError, view_partition
     from barnabas.storage.loading.directory_loading import LogManagerError
     from barnabas.storage.loading.segment_check import UnsupportedLogError
     from barnabas.system.disk import OsDisk

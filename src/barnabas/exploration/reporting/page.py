@@ -125,7 +125,9 @@ def _environment() -> Environment:
     from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined  # noqa: PLC0415
 
     return Environment(
-        loader=ChoiceLoader([PackageLoader("barnabas.web.console", one) for one in ("templates", "static")]),
+        loader=ChoiceLoader(
+            [PackageLoader("barnabas.operations.web.console", one) for one in ("templates", "static")]
+        ),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,

@@ -148,10 +148,10 @@ MODULES: Final = (
     "barnabas.tiered.purges",
     "barnabas.tiered.task",
     "barnabas.tiered.topics",
-    "barnabas.redrive.jobs",
-    "barnabas.web.bounded_protocol",
-    "barnabas.web.console.download",
-    "barnabas.web.metrics_process",
+    "barnabas.operations.redrive.jobs",
+    "barnabas.operations.web.bounded_protocol",
+    "barnabas.operations.web.console.download",
+    "barnabas.operations.web.metrics_process",
 )
 """The names of the broker's loggers."""
 

@@ -1,6 +1,6 @@
 """Partitions for `doctor` to examine without a whole log directory around them."""
 
-from barnabas.offline.doctor.partition import PartitionToExamine
+from barnabas.operations.offline.doctor.partition import PartitionToExamine
 from barnabas.storage.loading.verdict import Evidence
 
 

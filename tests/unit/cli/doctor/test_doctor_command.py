@@ -15,10 +15,10 @@ from click.testing import CliRunner
 
 from barnabas.cli.root import root
 from barnabas.metadata.formatting import MetaProperties, write_meta_properties
-from barnabas.offline.doctor import repair as repairing
-from barnabas.offline.doctor.cluster import Cluster
-from barnabas.offline.doctor.partition import examine_partition
-from barnabas.offline.doctor.rewriting import empty_batch
+from barnabas.operations.offline.doctor import repair as repairing
+from barnabas.operations.offline.doctor.cluster import Cluster
+from barnabas.operations.offline.doctor.partition import examine_partition
+from barnabas.operations.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE

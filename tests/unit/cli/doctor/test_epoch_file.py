@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from barnabas.offline.doctor.epochs import check_epoch_file
-from barnabas.offline.doctor.findings import PartitionReport
-from barnabas.offline.doctor.partition import examine_partition
-from barnabas.sim.disk import MemoryDisk
+from barnabas.operations.offline.doctor.epochs import check_epoch_file
+from barnabas.operations.offline.doctor.findings import PartitionReport
+from barnabas.operations.offline.doctor.partition import examine_partition
 from barnabas.system.disk import write_file_durably
+from harness.sim.disk import MemoryDisk
 from tests.support.storage_setup import batch
 from tests.unit.cli.doctor.targets import target_at
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from barnabas.offline.doctor.findings import Severity
-from barnabas.offline.doctor.partition import examine_partition
+from barnabas.operations.offline.doctor.findings import Severity
+from barnabas.operations.offline.doctor.partition import examine_partition
 from barnabas.storage.log_config import LogConfig
 from barnabas.system.disk import write_file_durably
 from tests.support.storage_setup import TOPIC_ID, LogHarness, batch

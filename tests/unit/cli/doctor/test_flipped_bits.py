@@ -19,18 +19,18 @@ import pytest
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.verifier import FetchVerifier
-from barnabas.offline.doctor.findings import Fix, Severity
-from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
+from barnabas.operations.offline.doctor.findings import Fix, Severity
+from barnabas.operations.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch, marker
 from tests.unit.cli.doctor.targets import target_at
 

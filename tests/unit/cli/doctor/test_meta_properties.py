@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from barnabas.metadata.formatting import META_PROPERTIES, read_meta_properties
-from barnabas.offline.doctor.cluster import read_cluster
-from barnabas.sim.disk import MemoryDisk
+from barnabas.operations.offline.doctor.cluster import read_cluster
+from harness.sim.disk import MemoryDisk
 from tests.power_loss.machine import ROOT, simulated_parts
 from tests.unit.server.simulated_node import SimulatedNode
 

@@ -106,7 +106,7 @@ def test_explain_rereads_a_data_directory_before_it_reports_a_vanished_file(
         looks.append(args)
         raise LogManagerError("gone") from FileNotFoundError("00000000000000000000.log")
 
-    monkeypatch.setattr("barnabas.offline.directory_view.view_partition", view)
+    monkeypatch.setattr("barnabas.operations.offline.directory_view.view_partition", view)
     options = ServeOptions(overrides=(f"log.dirs={tmp_path}",))
     with pytest.raises(CommandFailed, match="gone"):
         explain_directory(options, {"topic": "t", "partition": 0, "offset": 0})

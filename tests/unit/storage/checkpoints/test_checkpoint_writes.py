@@ -5,11 +5,11 @@ from collections.abc import Callable
 
 import pytest
 
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.checkpoints import checkpoint_file, checkpoint_writes
 from barnabas.storage.checkpoints.checkpoint_writes import WRITES_MAX, CheckpointWrites
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
+from harness.sim.disk import MemoryDisk
 
 KEY = TopicPartition("t", 0)
 NAME = checkpoint_file.RECOVERY_POINT_FILE

@@ -10,8 +10,8 @@ from barnabas.controller.topic_changes import TopicCreation
 from barnabas.metadata.metadata_log import MetadataLogConfig
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
-from barnabas.sim.disk import PAGE_BYTES
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
+from harness.sim.disk import PAGE_BYTES
 from tests.support.broker_node import DIRECTORY, Node
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import batch

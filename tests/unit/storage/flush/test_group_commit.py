@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, read_lines, write_offsets
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.timing.steps import StepRunner
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 

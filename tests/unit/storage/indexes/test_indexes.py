@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.indexes.time_index import TimeIndex
 from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
+from harness.sim.disk import MemoryDisk
 
 BASE = 10**10
 ascending = st.lists(st.integers(0, 2**31 - 1), unique=True, max_size=40).map(sorted)

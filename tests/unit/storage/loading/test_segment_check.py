@@ -9,8 +9,6 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.batch_scan import read_heads
 from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.loading import scans as log_scans
@@ -24,6 +22,8 @@ from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates, parse_marker
 from barnabas.system.disk import DiskFile
 from barnabas.system.ordered_work import OrderedWork
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch, marker
 

@@ -10,8 +10,6 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.loading import directory_check
 from barnabas.storage.log import Log
@@ -26,6 +24,8 @@ from barnabas.storage.scrub import Scrub
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import run_inline
 from barnabas.timing.steps import StepRunner
+from harness.sim.clock import ManualClock
+from harness.sim.disk import MemoryDisk
 from tests.support.case_insensitive_disk import CaseInsensitiveDisk
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch, marker
 

@@ -3,11 +3,11 @@
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates
+from harness.sim.disk import MemoryDisk
 from tests.support.storage_setup import FIRST_TIMESTAMP, LogHarness, batch, marker
 
 DAY_MS = 86_400_000
