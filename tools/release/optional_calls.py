@@ -2,10 +2,13 @@
 
 The source treats many of them as optional, so a Python that lacks one would work, but lose a feature without
 a word. conda-forge builds against old system headers, and its Python lacks some names that Debian's has.
+
+`python -m tools.release.optional_calls PYTHON` checks the checkout against any Python, as CI does.
 """
 
 import ast
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -58,3 +61,10 @@ def check(python: Path, package: Path) -> None:
             f"the bundle's Python lacks {', '.join(missing)}. Give the source its own value or call, or add "
             "the name to MAY_BE_MISSING in tools/release/optional_calls.py if a bundle does not need it"
         )
+
+
+if __name__ == "__main__":
+    try:
+        check(Path(sys.argv[1]), Path(__file__).parents[2] / "src" / "barnabas")
+    except ReleaseError as error:
+        sys.exit(str(error))
