@@ -69,5 +69,5 @@ class Clone:
         """Install a language's testing library with its guide's command, or raise ToolchainMissingError."""
         if shutil.which(PROGRAMS[language], path=environment()["PATH"]) is None:
             raise toolchain.ToolchainMissingError(f"there is no {PROGRAMS[language]}")
-        section = (ROOT / "docs/guides/distributing.md").read_text().partition("## From a clone")[2]
+        section = (ROOT / f"docs/guides/testing-{language}.md").read_text().partition("\n## ")[0]
         self.shell(re.findall(f"(?m)^{PROGRAMS[language]} .*", section)[0], project)

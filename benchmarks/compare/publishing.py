@@ -15,7 +15,6 @@ from benchmarks.tables import (
     CONFIDENCE,
     NEITHER_SYNCS,
     ONLY_BARNABAS_SYNCS,
-    ROUNDS_MIN,
     ratio_text,
     summary,
     table,
@@ -193,14 +192,11 @@ def readme_section(results: Results) -> str:
     count = results.about().get("Hardware", "").partition(" x ")[0]
     cores = "two " if count == "2" else count and f"{count} "
     introduction = (
-        "One Barnabas node and one Apache Kafka node were compared in one run. Clients and brokers shared"
-        f" the machine's {cores}cores."
+        f"One node of each broker shared a machine's {cores}cores with clients that had default settings."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
         + " Barnabas syncs by default and Apache Kafka does not, so each row says which of them syncs."
-        + " Clients have default settings. The rates are for 12 partitions, after Kafka's JIT compiler had"
-        + " warmed up. A ratio is the median over alternating, paired rounds. The parentheses and ± give"
-        + f" {CONFIDENCE:.0%} confidence intervals of the medians, or the range for startup and memory, which"
-        + f" have fewer than {ROUNDS_MIN} rounds."
+        + " The rates are for 12 partitions. A ratio is the median over alternating rounds, with its"
+        + f" {CONFIDENCE:.0%} confidence interval, or its range for startup and memory."
     )
     head = ["Measurement", "Who syncs", OURS, f"Apache Kafka {version}", "Ratio"]
     return "\n\n".join((wrap(introduction), table([head, *rows]), wrap(" ".join(notes))))

@@ -1,4 +1,4 @@
-"""Exploration finds the classic bugs of the collection, as its guide and the README say."""
+"""Exploration finds the classic bugs of the collection, as its guide says."""
 
 import re
 import shlex
@@ -51,11 +51,18 @@ def test_the_guide_lists_what_the_collection_finds_and_misses():
 
 
 @pytest.mark.extended
-def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
+def test_a_finding_says_what_was_lost_and_its_command_replays_it(tmp_path):
     found = explore(tmp_path, "python", "plain ignores_delivery once", "refuse_output", 1)
-    shown = re.search(r"(?s)```text\n(  A failed send .*?)```", (ROOT / "README.md").read_text())[1]
-    for line in shown.splitlines():
-        assert re.sub(r"^ +[\d.]+ s ", "", line).strip() in found.output, found.output
+    for line in (
+        "A failed send loses 1 of 4 records of invoices. [lost]",
+        "Group billing committed orders-0 up to 4, but the refused records are stored nowhere.",
+        "1 record(s) for invoices-0 from 'rdkafka' were not stored: INVALID_RECORD",
+        "group billing committed orders-0 up to 4",
+        "Expected: The work for each record is done in the end, or the record goes to a dead letter topic.",
+        "Fix: Check the result of each send, also of a dead letter. If a record is not stored, do not commit",
+        "Replay: pytest test_billing.py::test_billing --kafka-fault refuse_output,topic=invoices,fixture=",
+    ):
+        assert line in found.output, found.output
     replay = shlex.split(re.search(r"Replay: pytest (.*)", found.output)[1])
     replayed = pytest_on(tmp_path, "plain ignores_delivery once", *replay)
     assert (replayed.code, "records of invoices. [lost]" in replayed.output) == (1, True), replayed.output

@@ -16,7 +16,7 @@ from tools.release.libraries import semver
         ("examples/spring-boot/pom.xml", r"barnabas-junit</artifactId>\s*<version>", str),
         ("examples/quarkus/pom.xml", r"barnabas-junit</artifactId>\s*<version>", str),
         ("examples/java/build.gradle", "barnabas-junit:", str),
-        ("docs/guides/testing-java.md", r"barnabas-junit(?::|</artifactId>\s*<version>)", str),
+        ("docs/guides/distributing.md", "barnabas-junit:", str),
         ("examples/go/go.mod", "barnabastest v", semver),
         ("examples/node/package.json", '"barnabas-testing": "', semver),
     ],
@@ -24,6 +24,14 @@ from tools.release.libraries import semver
 def test_a_dependency_has_the_brokers_version(file, before, spelled):
     named = re.findall(rf"{before}([\w.-]+)", (ROOT / file).read_text())
     assert set(named) == {spelled(barnabas.__version__)}
+
+
+def test_the_java_guide_names_the_version_that_a_clone_installs():
+    named = re.findall(
+        r"barnabas-junit(?::|</artifactId>\s*<version>)([\w.-]+)",
+        (ROOT / "docs/guides/testing-java.md").read_text(),
+    )
+    assert set(named) == {re.search(r"<version>(.*?)<", (ROOT / "clients/java/pom.xml").read_text())[1]}
 
 
 @pytest.mark.parametrize(
