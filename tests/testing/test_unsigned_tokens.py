@@ -93,7 +93,9 @@ def port(request, tmp_path_factory):
         ({"roles": ["read"]}, False),
         ({"roles": "read write"}, False),
         ({"roles": [" write ", "read", "more"]}, True),
-        ({"key": jwt.PyJWK({"kty": "oct", "k": "k" * 44}), "algorithm": "HS256"}, False),
+        pytest.param(
+            {"key": jwt.PyJWK({"kty": "oct", "k": "k" * 44}), "algorithm": "HS256"}, False, id="signed"
+        ),
     ],
     ids=str,
 )
