@@ -94,7 +94,8 @@ def test_only_files_with_slow_tests_name_an_area(root, monkeypatch):
 
 def test_each_package_has_at_most_three_areas_and_so_has_each_change(root):
     package = Path(barnabas.__file__).parent
-    assert set(AREAS_OF_PACKAGE) == {one.name for one in package.glob("[!_]*/") if one.is_dir()}
+    folders = [*package.glob("[!_]*/"), *package.glob("operations/[!_]*/"), package / "cli" / "container"]
+    assert set(AREAS_OF_PACKAGE) == {one.name for one in folders if one.is_dir()} - {"operations"}
     for areas in map(str.split, AREAS_OF_PACKAGE.values()):
         assert len(areas) <= 3
         assert set(areas) <= AREAS.keys()

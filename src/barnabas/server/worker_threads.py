@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 
-from barnabas.system.quick_switches import QUICK_SWITCHES
-from barnabas.system.worker import Done, Work, WorkerPool
+from barnabas.system.worker import WorkerPool
 
 
 class WorkerThreads:
@@ -19,8 +17,8 @@ class WorkerThreads:
 
     __slots__ = (
         "_pools",
-        "_quick_jobs",
         "run",
+        "run_computation",
         "run_decompression",
         "run_housekeeping",
         "run_reads",
@@ -37,28 +35,12 @@ class WorkerThreads:
         }
         self.run = self._pools["worker"].run
         self.run_reads = self._pools["reader"].run if read_threads else self.run
-        self.run_syncs = partial(self._run_with_quick_switches, self._pools["flusher"])
+        self.run_syncs = self._pools["flusher"].run
         self.run_decompression = self._pools["decompressor"].run
         self.run_housekeeping = self._pools["housekeeper"].run
-        self._quick_jobs = 0
-
-    def run_computation(self, work: Work, done: Done) -> None:
-        """Run CPU-heavy work, such as decoding a large request, on a thread; then `done` on the loop."""
-        self._run_with_quick_switches(self._pools["request"], work, done)
-
-    def _run_with_quick_switches(self, pool: WorkerPool, work: Work, done: Done) -> None:
-        def finished(error: OSError | None) -> None:
-            self._quick_jobs -= 1
-            if not self._quick_jobs:
-                QUICK_SWITCHES.end(self)
-            done(error)
-
-        self._quick_jobs += 1
-        QUICK_SWITCHES.begin(self)
-        pool.run(work, finished)
+        self.run_computation = self._pools["request"].run
 
     def close(self) -> None:
         """Stop all threads. Only the general worker finishes its queue, and no more callbacks run."""
-        QUICK_SWITCHES.end(self)
         for pool in self._pools.values():
             pool.close()

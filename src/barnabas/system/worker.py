@@ -13,6 +13,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
+from barnabas.system.quick_switches import QUICK_SWITCHES
+
 Work = Callable[[], None]
 Done = Callable[[OSError | None], None]
 RunBlocking = Callable[[Work, Done], None]
@@ -26,19 +28,22 @@ class Pool(NamedTuple):
         threads_max: the default; settings replace it for some pools.
         waits: closing waits for the running jobs. False for jobs that can hang or take long.
         drains: closing also runs the queued jobs.
+        switches_quickly: its jobs need `quick_switches.py`.
     """
 
     threads_max: int = 1
     waits: bool = True
     drains: bool = False
+    switches_quickly: bool = False
 
 
 POOLS: Final = {
     "barnabas-worker": Pool(drains=True),  # background writes and syncs, in order
     "barnabas-reader": Pool(),  # data that is not in the page cache
-    "barnabas-flusher": Pool(),  # syncs that producers wait for
+    "barnabas-flusher": Pool(switches_quickly=True),  # syncs that producers wait for
     "barnabas-housekeeper": Pool(),  # deletions and background reads
-    "barnabas-request": Pool(2, waits=False),  # computations; one long request leaves a thread free
+    # Computations, such as decoding a large request. One long request leaves a thread free.
+    "barnabas-request": Pool(2, waits=False, switches_quickly=True),
     "barnabas-decompressor": Pool(2, waits=False),  # Produce requests
     "barnabas-sender": Pool(2),  # large responses; each moves several GB/s and hardly waits for a peer
     "barnabas-resolver": Pool(4, waits=False),  # host names
@@ -109,6 +114,8 @@ class WorkerPool:
         if self._pending >= len(self._threads) < self._threads_max:
             self._add_thread()
         self._pending += 1
+        if self._row.switches_quickly:
+            QUICK_SWITCHES.begin(self)
         if self._threads:
             self._queue.put((work, done))
         elif self._may_run_inline:
@@ -118,6 +125,7 @@ class WorkerPool:
 
     def close(self, *, wait: bool | None = None, drain: bool = False) -> None:
         """Stop the threads as the pool's row says, unless the arguments override it."""
+        QUICK_SWITCHES.end(self)
         threads, self._threads = self._threads, []
         if not threads:
             return
@@ -145,4 +153,6 @@ class WorkerPool:
 
     def _finished(self, done: Done, error: OSError | None) -> None:
         self._pending -= 1
+        if self._row.switches_quickly and not self._pending:
+            QUICK_SWITCHES.end(self)
         done(error)
