@@ -201,7 +201,7 @@ def test_it_is_not_rolled_before_the_copy_unless_it_has_expired():
     _, _, log, _ = standalone()
     with pytest.raises(ApiError, match="is missing"):
         log.roll()
-    log.delete_oldest_segments(list(log.segments))
+    log.deleter.delete_oldest_segments(list(log.segments))
     assert log.append([batch()], leader_epoch=0).first_offset == log.segments.first.base_offset == 5
 
 

@@ -93,7 +93,7 @@ class BrokerWithClients:
             case "truncate":
                 partition.truncate_to(max(offset, log.log_start_offset))
             case "segments":
-                log.delete_oldest_segments(list(log.segments)[:1])
+                log.deleter.delete_oldest_segments(list(log.segments)[:1])
 
     def fail_disk(self) -> None:
         self.broker.manager.log_directory_failed(self.broker.logs.directory)

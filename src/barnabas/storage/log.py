@@ -1,8 +1,8 @@
 """A partition's log: a sequence of segments, appended to at the end and readable at any offset.
 
 The log owns the offsets and the list of segments. Producer state, leader epochs, the recovery point,
-truncation and segment replacement belong to collaborators. It does not know the leader or the high watermark:
-callers pass the offset at which a read or deletion must stop.
+truncation, closing, and the deletion and replacement of segments belong to collaborators. It does not know
+the leader or the high watermark: callers pass the offset at which a read or deletion must stop.
 
 An append is one positioned write of a new 16-byte prefix and the producer's bytes. The base offset and leader
 epoch are outside the CRC, so the records are neither copied nor checked again (P3). With `flush.messages`,
@@ -37,6 +37,7 @@ from barnabas.storage.incoming_batches import (
     take_batches,
 )
 from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.log_closing import begin_close
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_lookup import SearchProgress, TimestampOffset, find_offset_for_timestamp
@@ -55,6 +56,7 @@ from barnabas.storage.producer_state.states import (
 from barnabas.storage.read_trace import LogTrace
 from barnabas.storage.remote_tier import RemoteTier
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
+from barnabas.storage.segment_deletion import SegmentDeleter
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
 from barnabas.storage.segment_replacement import SegmentReplacement, SegmentReplacer
 from barnabas.storage.segments import Segments
@@ -130,7 +132,6 @@ class Log:
 
     __slots__ = (
         "_synced_file",
-        "_topic_id_stored",
         "before_deletion",
         "cleaning",
         "config",
@@ -164,6 +165,7 @@ class Log:
         "topic",
         "topic_id",
         "topic_id_durable",
+        "topic_id_stored",
         "watch",
     )
 
@@ -209,7 +211,7 @@ class Log:
         self.replacement: SegmentReplacement | None = None
         self.before_deletion: Callable[[LogSegment], None] | None = None
         self.topic_id = topic_id
-        self._topic_id_stored = topic_id_stored
+        self.topic_id_stored = topic_id_stored
         self.topic_id_durable = topic_id_durable
         self.flushes: FlushTaker | None = None
         self.run: int | None = None
@@ -266,6 +268,10 @@ class Log:
     @property
     def replacer(self) -> SegmentReplacer:
         return SegmentReplacer(self)
+
+    @property
+    def deleter(self) -> SegmentDeleter:
+        return SegmentDeleter(self)
 
     def statistics(self) -> dict[str, int]:
         return {
@@ -690,21 +696,21 @@ class Log:
         try:
             files.add(f"{path}/{PARTITION_METADATA_FILE}", topic_id_content(self.topic_id))
             if (yield from replace_durably(directory.disk, path, files, is_needed)):
-                self._topic_id_stored = self.topic_id_durable = True
+                self.topic_id_stored = self.topic_id_durable = True
         except OSError as error:
             raise directory.failed(error, f"appending to {self.name}") from error
 
     def _write_topic_id(self) -> None:
         if self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id)
-        self._topic_id_stored = self.topic_id_durable = True
+        self.topic_id_stored = self.topic_id_durable = True
 
     def assign_topic_id(self, topic_id: bytes) -> None:
         """Set the topic id of a log without partition.metadata. It is written before the next append."""
         assert self.topic_id in (None, topic_id), f"{self.name} has another topic id"
         if self.topic_id is None:
             self.topic_id = topic_id
-            self._topic_id_stored = self.topic_id_durable = False
+            self.topic_id_stored = self.topic_id_durable = False
 
     # Rolling -----------------------------------------------------------------------------------
 
@@ -790,7 +796,7 @@ class Log:
             self.producers.log_start_advanced(offset)
             self.update_first_unstable_offset()
             self.note_offsets()
-        self.delete_segments_before_start()
+        self.deleter.delete_segments_before_start()
 
     def give_up_missing(self, offset: int) -> None:
         """Take the offsets below this one out of `missing_start`. Raises KAFKA_STORAGE_ERROR."""
@@ -812,64 +818,6 @@ class Log:
             self.advance_log_start(offset)
         else:
             self.durability.start_after_sync = offset
-
-    def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
-        """Delete the segments that lie wholly before the log start offset, and return how many.
-
-        None is deleted during compaction. A tiered log's first segment does not imply its start offset, so it
-        deletes only once that is checkpointed (`checkpointed_start`). After a crash the offsets would
-        otherwise appear lost.
-        """
-        if self.cleaning is not None:
-            return 0
-        gone, start = [], min(self.log_start_offset, checkpointed_start or self.log_start_offset)
-        for segment in self.segments:
-            higher = self.segments.higher(segment.base_offset)
-            if higher is None or higher.base_offset > start:
-                break
-            gone.append(segment)
-        if gone and self.remote is not None and checkpointed_start is None:
-            self.remote.after_checkpoint(lambda: self.delete_segments_before_start(start))
-            return 0
-        try:
-            for segment in gone:
-                self.delete_segment(segment, with_snapshot=True)
-        except OSError as error:
-            raise self.directory.failed(error, f"deleting segments of {self.name}") from error
-        return len(gone)
-
-    def delete_oldest_segments(self, segments: Sequence[LogSegment]) -> None:
-        """Delete these oldest segments and advance the log start offset. Roll first if the active is one."""
-        if not segments:
-            return
-        self.directory.check()
-        if segments[-1] is self.segments.active:
-            if self.segments.active.needs_write_back():  # expired records need no copy
-                self.advance_log_start(self.log_end_offset)
-            self.roll()
-        higher = self.segments.higher(segments[-1].base_offset)
-        if higher is not None:  # otherwise the active segment is empty and stays
-            self.advance_log_start(higher.base_offset)
-
-    def delete_copied_segment(self) -> None:
-        """Delete the oldest local segment, which the remote tier has. The log start offset stays."""
-        assert self.segments.first.sealed, self.segments.first
-        self.end_cleaning()
-        try:
-            self.delete_segment(self.segments.first, with_snapshot=True)
-        except OSError as error:
-            raise self.directory.failed(error, f"deleting segments of {self.name}") from error
-
-    def delete_segment(self, segment: LogSegment, *, with_snapshot: bool) -> None:
-        """Remove a segment and rename its files for later deletion. The caller handles OSError."""
-        if self.before_deletion is not None:
-            self.before_deletion(segment)
-        self.is_idle = False
-        self.segments.remove(segment.base_offset)
-        self.durability.forget(segment)
-        self.segment_factory.take_away(segment, self.config)
-        if with_snapshot and segment.base_offset in self.producers.snapshot_offsets:
-            self.producers.drop_snapshot(segment.base_offset)
 
     def move_directory(self, path: str) -> None:
         """Rename the partition's directory. Open files and slices stay valid."""
@@ -1029,58 +977,10 @@ class Log:
 
     def close(self) -> None:
         """Flush the log, indexes and a producer snapshot, then close it, so startup needs no recovery."""
-        work = self.begin_close()
+        work = begin_close(self)
         if work is not None:
             self.finish_flush(work, work.try_run())
         self.abandon()
-
-    def begin_close(self, replacements: FileReplacements | None = None) -> FlushWork | None:
-        """Write the final snapshot and indexes for a clean shutdown, and return the syncs left, or None.
-
-        The argument and the result are as for `begin_flush`. Call `abandon` last.
-        """
-        self.directory.check()
-        self.run = None  # the checkpoint will have its end
-        if not self.config.remote_storage_enable:
-            self.delete_segments_before_start()  # startup takes any that it finds for put back
-        try:
-            if self.is_idle:
-                self._write_idle()
-                return None
-            if self.log_start_offset and self.config.compact:  # see `sort_early_segments`
-                log_notes.forget_segments_before(
-                    self.directory.disk, self.path, self.segments.first.base_offset
-                )
-            self.producers.take_snapshot()
-            # The one that recovery wrote is not synced, so it must not outlast a clean shutdown.
-            self.producers.drop_stray_snapshots(self.segments.base_offsets)
-            self.segment_factory.trim(self.segments.active)
-            active = self.segments.active
-            active.finish_indexes()
-            if active.may_have_aborts and self.directory.disk.exists(active.index_paths()[-1]):
-                log_notes.add_segment(self.directory.disk, active, -1)
-        except OSError as error:
-            raise self.directory.failed(error, f"closing {self.name}") from error
-        # The new snapshot's name must be durable before the clean shutdown marker is.
-        self.durability.names_unsynced = True
-        work = self.begin_flush(replacements=replacements)
-        assert work is not None
-        work.add_file_paths(self.segments.active.index_paths())
-        work.add_file_paths(self.producers.paths(self.log_end_offset))
-        return work
-
-    def _write_idle(self) -> None:
-        """At shutdown, finish a log that is new and empty, or unchanged since the last clean shutdown.
-
-        Write any pending leader epochs and topic id, and durably trim preallocated space. The topic id is not
-        synced: if an empty log is lost, the metadata recreates it.
-        """
-        if not self._topic_id_stored and self.topic_id is not None:
-            write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)
-        self.leader_epochs.persist(self.directory.disk, self.log_end_offset)
-        active = self.segments.active
-        if self.segment_factory.trim(active):
-            active.leased.file.sync()  # after a clean shutdown, the file size is trusted
 
     def abandon(self) -> None:
         """Close all segment files without writing or syncing."""

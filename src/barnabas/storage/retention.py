@@ -116,14 +116,14 @@ def delete_expired(
             room = None if segments_max is None else segments_max - dropped
             gone = expired(retained, high_watermark, rules, room)
             if gone:
-                retained.delete_oldest_segments(gone)
+                retained.deleter.delete_oldest_segments(gone)
                 log.info(
                     "%s starts at offset %d: %s deleted %d segments (%d bytes)",
                     retained.name, retained.log_start_offset, reason, len(gone),
                     sum(segment.size for segment in gone),
                 )  # fmt: skip
             dropped += len(gone)
-    if left_over := retained.delete_segments_before_start():
+    if left_over := retained.deleter.delete_segments_before_start():
         log.info("%s: deleted %d segments before its log start offset", retained.name, left_over)
     return dropped + left_over
 

@@ -91,7 +91,7 @@ class SegmentReplacer:
             old = log.segments.floor(base_offset)
             assert old is not None
             # Every segment has a producer snapshot at its base offset, so the new segment's stays.
-            log.delete_segment(old, with_snapshot=base_offset != new.base_offset)
+            log.deleter.delete_segment(old, with_snapshot=base_offset != new.base_offset)
         rename_segment(log.segment_factory.disk, log.path, new.base_offset, SWAP_SUFFIX, "")
         segment = log.segment_factory.existing(new.base_offset, log.config)
         segment.mark_sealed()

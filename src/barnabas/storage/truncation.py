@@ -103,7 +103,7 @@ class LogTruncation:
             # A separate step: if these reappeared after `last` was truncated, the log would have a gap.
             found, end = None, later[0].base_offset
             for segment in reversed(later):
-                log.delete_segment(segment, with_snapshot=False)
+                log.deleter.delete_segment(segment, with_snapshot=False)
         may_be_leased = found is not None and last.may_be_leased
         last.unseal()
         log.durability.forget(last)
@@ -121,7 +121,7 @@ class LogTruncation:
         if may_be_leased and last.size:
             log.roll()
         elif may_be_leased:
-            log.delete_segment(last, with_snapshot=False)
+            log.deleter.delete_segment(last, with_snapshot=False)
             self._start_segment(last.base_offset)
 
     def restart_step(self, new_start_offset: int) -> None:
@@ -136,7 +136,7 @@ class LogTruncation:
         log.durability.names_unsynced = log.durability.is_cut_unsynced = True
         try:
             for segment in reversed(list(log.segments)):
-                log.delete_segment(segment, with_snapshot=True)
+                log.deleter.delete_segment(segment, with_snapshot=True)
             log.leader_epochs.delete(log.directory.disk)
             self._start_segment(new_start_offset)
             log.log_end_offset_metadata = LogOffsetMetadata(new_start_offset, new_start_offset, 0)
@@ -192,7 +192,7 @@ class LogTruncation:
             log.watch.notify()
             log.durability.lower(0)
             log.durability.names_unsynced = log.durability.is_cut_unsynced = True
-            log.delete_segment(log.segments.active, with_snapshot=True)
+            log.deleter.delete_segment(log.segments.active, with_snapshot=True)
             self._start_segment(offset)
             log.log_end_offset_metadata = LogOffsetMetadata(offset, offset, 0)
             log.leader_epochs = restored

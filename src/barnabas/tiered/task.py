@@ -434,7 +434,7 @@ class PartitionTask:
                 return
             if log.leader_epochs.is_outdated(end):  # recovery could no longer rebuild them
                 return
-            log.delete_copied_segment()
+            log.deleter.delete_copied_segment()
             yield None
             self._check()
         active = log.segments.active

@@ -32,7 +32,7 @@ CHANGES: dict[str, Callable[[Log], object]] = {
     "roll": lambda log: log.roll(),
     "log start": lambda log: log.advance_log_start(3),
     "records deleted": lambda log: log.delete_records(9, 10),
-    "oldest segments dropped": lambda log: log.delete_oldest_segments(list(log.segments)[:1]),
+    "oldest segments dropped": lambda log: log.deleter.delete_oldest_segments(list(log.segments)[:1]),
     "cut": lambda log: log.truncation.truncate_to(9),
     "cut to nothing": lambda log: log.truncation.restart_step(4),
 }

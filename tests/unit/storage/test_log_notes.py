@@ -19,7 +19,7 @@ def test_the_notes_level_off_and_cover_every_sealed_segment(is_compacted):
         log.roll()
         machine.sleep(BACKOFF_MS)
         machine.work()
-        log.delete_oldest_segments(list(log.segments)[:-5])
+        log.deleter.delete_oldest_segments(list(log.segments)[:-5])
         machine.manager.registry.deletions.run(machine.clock.monotonic_ms())
         notes = [note[:3] for note in log_notes.read_segments(machine.disk, log.path)]
         assert len(notes) < 64
@@ -32,7 +32,7 @@ def test_a_note_stays_while_recovery_could_find_the_deleted_file():
     log = machine.log("t")
     for offset in range(64):
         machine.append(log, 1)
-        log.delete_oldest_segments(list(log.segments))
+        log.deleter.delete_oldest_segments(list(log.segments))
         if offset == 49:
             machine.manager.registry.deletions.run(machine.clock.monotonic_ms() + 60_000)
     notes = log_notes.read_segments(machine.disk, log.path)

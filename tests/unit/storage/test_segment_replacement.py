@@ -263,9 +263,9 @@ def test_segments_below_the_log_start_are_kept_during_a_cleaning(harness: LogHar
     log.advance_log_start(20)
     assert (log.log_start_offset, log.segments.base_offsets) == (20, bases)
     swap(log, groups)
-    assert log.delete_segments_before_start() == 0
+    assert log.deleter.delete_segments_before_start() == 0
     log.cleaning = None
-    assert log.delete_segments_before_start() > 0
+    assert log.deleter.delete_segments_before_start() > 0
     assert log.segments.first.base_offset <= 20 == log.log_start_offset
 
 

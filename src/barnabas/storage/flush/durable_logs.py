@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from barnabas.base.errors import ApiError
 from barnabas.storage.flush.work import FlushWork
 from barnabas.storage.log import Log
+from barnabas.storage.log_closing import begin_close
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import DiskFile, FileReplacements
 
@@ -52,7 +53,7 @@ _Begin = Callable[[Log, int | None, FileReplacements | None], FlushWork | None]
 
 
 def _begin_close(known: Log, _: int | None, replacements: FileReplacements | None) -> FlushWork | None:
-    return known.begin_close(replacements)
+    return begin_close(known, replacements)
 
 
 def _never() -> bool:
