@@ -226,7 +226,7 @@ def compact_without_the_first_segment(stage):
     stage.run_until(stage.is_in_sync)
     supersede(stage)
     log = stage.replica(1).log
-    assert log.hole_end() > 0
+    assert log.damage.hole_end() > 0
     assert log.segments.first.size, "compaction has not merged the empty segment"
 
 

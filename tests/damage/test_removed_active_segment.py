@@ -8,7 +8,7 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
-from barnabas.storage.log import HOLE
+from barnabas.storage.log_damage import HOLE
 from barnabas.storage.repair.log_repair import LogRepair
 from barnabas.storage.segment_cache import SegmentCache
 from tests.cluster import requests

@@ -250,7 +250,7 @@ def test_truncate_neither_cuts_at_a_missing_start_nor_forgets_it(tmp_path, has_r
         load(stage, 1, data)
         assert replicas.stored(stage, 1) == replicas.VALUES[10:25]
         stage.start(1)
-        assert (stage.replica(1).log.log_start_offset, stage.replica(1).log.hole_end()) == (0, 10)
+        assert (stage.replica(1).log.log_start_offset, stage.replica(1).log.damage.hole_end()) == (0, 10)
 
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])

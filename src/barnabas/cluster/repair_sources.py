@@ -167,7 +167,7 @@ class ClusterReplicas(Replicas):
             for one in others:
                 if one not in sources or not (yield from lacks_range(sources[one], hole.start, hole.stop)):
                     return
-        log.hole_is_final = True
+        log.damage_record().hole_is_final = True
 
     def _may_elect_unclean(self, key: TopicPartition) -> Steps[bool]:
         """Return False if the controller says so. Only a leader with a replica out of sync needs to know."""

@@ -89,7 +89,7 @@ class ReplicaRepair:
             self._logs.conditions.get(key),
         )
         if partition and log and condition and condition.may_lead and partition.leader == self._node_id:
-            log.hands_over &= self._should_hand_over(key, condition, partition)
+            log.damage_record().hands_over &= self._should_hand_over(key, condition, partition)
         self.start()
 
     def _host(self, key: TopicPartition) -> None:
@@ -130,7 +130,7 @@ class ReplicaRepair:
                 _log.warning("%s hands over, because a replica in sync has what it cannot repair", key)
                 condition.heir = self._heir(condition, partition)
                 condition.lost_until_ms = self._replicas.clock.monotonic_ms() + _PASSING_ON_MS
-                self._logs.logs[key].hands_over = True
+                self._logs.logs[key].damage_record().hands_over = True
                 return State.HANDING_OVER
             case State.HANDING_OVER if self._has_handed_over(key, condition, partition):
                 return State.RETURNING
@@ -146,12 +146,12 @@ class ReplicaRepair:
         return condition.state
 
     def _has_handed_over(self, key: TopicPartition, condition: Condition, partition: PartitionImage) -> bool:
-        log = self._logs.logs[key]
+        damage = self._logs.logs[key].damage_record()
         is_overdue = self._replicas.clock.monotonic_ms() >= condition.lost_until_ms
         if partition.leader == self._node_id:
-            log.hands_over &= not is_overdue  # the controller may be away
-            return not log.findings
-        log.hands_over = True
+            damage.hands_over &= not is_overdue  # the controller may be away
+            return not damage.findings
+        damage.hands_over = True
         return (
             is_overdue
             or partition.leader in (NO_LEADER, condition.heir)

@@ -102,7 +102,7 @@ class FetchVerifier:
         return is_unchecked and not (attempt.may_wait and self._has_workers)
 
     def _guards(self, log: Log) -> bool:
-        return self.verifies_all or log.damage is not None
+        return self.verifies_all or (log.damage is not None and log.damage.corruption is not None)
 
     def verified(
         self,
@@ -248,7 +248,8 @@ def _check_request(
     higher = log.segments.higher(segment.base_offset)
     epochs = log.leader_epochs.entries
     # An epoch is no part of a record, and a wrong epoch checkpoint must not stop the readers of a sound log.
-    known = log.leader_epochs.epoch_for(segment.base_offset) if log.epochs_fit and is_guarded else -1
+    checks_epochs = is_guarded and (log.damage is None or log.damage.epochs_fit)
+    known = log.leader_epochs.epoch_for(segment.base_offset) if checks_epochs else -1
     return SliceToCheck(
         position=records.position,
         length=length,

@@ -355,7 +355,7 @@ class Grants:
     def issue(self, partition: Partition) -> Grant | None:
         """Compute, cache and return what the fast path may do with a partition; None if it may do nothing."""
         log = partition.log
-        is_unsound = log.damage is not None or (log.findings and not log.hole_is_final)
+        is_unsound = log.damage is not None and log.damage.may_refuse_reads
         if partition.state is not PartitionState.ONLINE or is_unsound or sets_unknown_setting(log.config):
             return None
         grant = log.watch.grant = Grant(self, partition)

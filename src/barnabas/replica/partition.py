@@ -37,6 +37,7 @@ from barnabas.storage.batch_validation import (
 )
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_damage import LogDamage
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates, VerificationState
 from barnabas.system.disk import Buffer
@@ -350,7 +351,7 @@ class Partition:
                 is_unknown = result.diverging_epoch[1] < 0 or fetch_offset < log_start_offset
                 return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE) if is_unknown else result
 
-        if log.findings and (refusal := self._refusal(params, fetch_offset)) is not None:
+        if log.damage and (refusal := self._refusal(log.damage, params, fetch_offset)) is not None:
             return refusal
         is_in_range = log_start_offset <= fetch_offset <= log.log_end_offset_metadata.message_offset
         if trace:
@@ -386,29 +387,28 @@ class Partition:
         result.aborted_transactions = data.aborted_transactions
         return result
 
-    def _refusal(self, params: FetchParams, offset: int) -> FetchPartitionResult | None:
+    def _refusal(self, damage: LogDamage, params: FetchParams, offset: int) -> FetchPartitionResult | None:
         """Return a damaged log's error for a fetch that it must not serve (R26).
 
         With the debugging id, the high watermark field has the end of a lost range that includes `offset`.
         """
-        if self._declines(params, offset):
+        if not damage.findings:
+            return None
+        if self._declines(damage, params, offset):
             refusal = FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
             if params.replica_id == DEBUGGING_REPLICA_ID:
-                refusal.high_watermark = next(
-                    (one.stop for one in self.log.lost_offsets if offset in one), -1
-                )
+                refusal.high_watermark = next((one.stop for one in damage.lost_offsets if offset in one), -1)
             return refusal
-        if self.log.hands_over and self.is_leader and not params.is_from_follower:
+        if damage.hands_over and self.is_leader and not params.is_from_follower:
             return FetchPartitionResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return None
 
-    def _declines(self, params: FetchParams, offset: int) -> bool:
+    def _declines(self, damage: LogDamage, params: FetchParams, offset: int) -> bool:
         """Whether a follower would copy a hole, or another replica asks whether this one is intact (R26)."""
-        log = self.log
         if params.replica_id == DEBUGGING_REPLICA_ID:
-            return log.damage is not None or not log.hole_is_final
-        is_waiting = params.is_from_follower and not log.hole_is_final
-        return is_waiting and log.log_start_offset <= offset < log.hole_end()
+            return damage.may_refuse_reads
+        is_waiting = params.is_from_follower and not damage.hole_is_final
+        return is_waiting and self.log.log_start_offset <= offset < damage.hole_end()
 
     def _read_failed(self, failure: ApiError, offset: int) -> None:
         segment = self.log.segments.floor(offset)  # all replicas share the remote tier

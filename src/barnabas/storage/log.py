@@ -16,7 +16,6 @@ import errno
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from types import MappingProxyType
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -39,6 +38,7 @@ from barnabas.storage.incoming_batches import (
 from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.log_closing import begin_close
 from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_damage import FINDINGS_MAX, HOLE, WHOLE_LOG, LogDamage
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_lookup import SearchProgress, TimestampOffset, find_offset_for_timestamp
 from barnabas.storage.offset_metadata import LogOffsetMetadata
@@ -66,15 +66,6 @@ from barnabas.system.disk import Buffer, DiskFile, FileReplacements
 from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
-
-WHOLE_LOG = -1, 0
-"""The place of a finding that has none."""
-HOLE = -1
-"""The position of a finding that an empty first segment stands for missing ones."""
-
-_FINDINGS_MAX = 1000
-"""The scrub finds any further ones again."""
-_NO_FINDINGS: Mapping[tuple[int, int], str] = MappingProxyType({})
 
 
 class FlushTaker(Protocol):
@@ -117,17 +108,10 @@ class Log:
         topic_id: 16 bytes, or None for a log without partition.metadata.
         flushes: if None, an append that reaches `flush.messages` syncs before it returns.
         run: if set, each sync and new start is recorded under this number; see `log_notes.write_synced`.
-        damage: one of the findings about its bytes, or None. Its batches are then verified when read.
-        findings: what is or may be corrupt, by (segment's base offset, position); see WHOLE_LOG and HOLE.
+        damage: None until the log has any; see `damage_record`.
         on_damage: called when a finding is added; see `report_damage`.
-        repairs: rises with each repair, after which what failed on the log may try again.
         moves: rises whenever its files get another path. Work that waited compares this and not the path,
             because a log can move away and back.
-        missing_start: the offsets of first segments that were gone without a deletion, as stored.
-        hole_is_final: no replica has what a HOLE lacks, so followers may copy the gap.
-        lost_offsets: the ranges of which the last repair found no intact batch.
-        hands_over: this replica has handed over, and will again if it is elected. Consumers wait for that.
-        epochs_fit: False once the batches contradict the leader epoch cache. It then judges none of them.
     """
 
     __slots__ = (
@@ -138,18 +122,12 @@ class Log:
         "damage",
         "directory",
         "durability",
-        "epochs_fit",
-        "findings",
         "first_unstable_offset",
         "flushes",
-        "hands_over",
-        "hole_is_final",
         "is_idle",
         "leader_epochs",
         "log_end_offset_metadata",
         "log_start_offset",
-        "lost_offsets",
-        "missing_start",
         "moves",
         "on_damage",
         "partition",
@@ -157,7 +135,6 @@ class Log:
         "producers",
         "proven_start",
         "remote",
-        "repairs",
         "replacement",
         "run",
         "segment_factory",
@@ -216,14 +193,8 @@ class Log:
         self.flushes: FlushTaker | None = None
         self.run: int | None = None
         self._synced_file: DiskFile | None = None
-        self.damage: str | None = None
-        self.findings: Mapping[tuple[int, int], str] = _NO_FINDINGS
-        self.repairs = 0
         self.moves = 0
-        self.epochs_fit = True
-        self.hole_is_final = self.hands_over = False
-        self.missing_start = range(0)
-        self.lost_offsets: Sequence[range] = ()
+        self.damage: LogDamage | None = None
         self.on_damage: Callable[[Log, bool], None] | None = None
 
     def __repr__(self) -> str:
@@ -282,10 +253,27 @@ class Log:
             "producers": len(self.producers.producers),
         }
 
+    # Damage ------------------------------------------------------------------------------------
+
+    def damage_record(self) -> LogDamage:
+        """Return `damage`, after creating it if the log had none."""
+        if self.damage is None:
+            self.damage = LogDamage()
+        return self.damage
+
+    @property
+    def corruption(self) -> str | None:
+        return None if self.damage is None else self.damage.corruption
+
+    @property
+    def repair_count(self) -> int:
+        return 0 if self.damage is None else self.damage.repairs
+
     def report_damage(self, reason: str, *, rescan: bool = True, at: tuple[int, int] = WHOLE_LOG) -> None:
         """Record a finding, unless it is known. With `rescan`, it outlasts a restart."""
-        if at not in self.findings and len(self.findings) < _FINDINGS_MAX:
-            self.set_findings({**self.findings, at: reason})
+        findings = self.damage_record().findings
+        if at not in findings and len(findings) < FINDINGS_MAX:
+            self.set_findings({**findings, at: reason})
             if self.on_damage is not None:
                 self.on_damage(self, rescan)
 
@@ -299,7 +287,8 @@ class Log:
 
     def lacks_active_file(self) -> bool:
         """Whether appends are refused because the active segment is removed. Free for a sound log."""
-        return self.damage is not None and self.segments.active.is_removed()
+        damage = self.damage
+        return damage is not None and damage.corruption is not None and self.segments.active.is_removed()
 
     def _require_active_file(self) -> None:
         active = self.segments.active
@@ -307,17 +296,15 @@ class Log:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{active.path(LOG_SUFFIX)} is missing")
 
     def set_findings(self, findings: Mapping[tuple[int, int], str]) -> None:
-        self.findings = findings
-        self.damage = next((reason for at, reason in findings.items() if at[1] != HOLE), None)
+        damage = self.damage_record()
+        damage.findings = findings
+        damage.corruption = next((reason for at, reason in findings.items() if at[1] != HOLE), None)
         self.watch.notify()
 
-    def hole_end(self) -> int:
-        """Return the offset after those that a replica lacks at its start, or 0."""
-        return self.missing_start.stop if any(position == HOLE for _, position in self.findings) else 0
-
     def doubt_epochs(self) -> None:
-        if self.epochs_fit:
-            self.epochs_fit = False
+        damage = self.damage_record()
+        if damage.epochs_fit:
+            damage.epochs_fit = False
             log.warning(
                 "%s: the leader epochs do not fit the batches; check it with barnabas doctor", self.name
             )
@@ -608,7 +595,7 @@ class Log:
     ) -> int:
         """Roll if due, write the batches, and return their position in the active segment."""
         self.directory.check()
-        if self.damage is not None:
+        if self.damage is not None and self.damage.corruption is not None:
             self._require_active_file()
         self.watch.notify()
         self.is_idle = False
@@ -786,7 +773,7 @@ class Log:
         self.directory.check()
         if is_proven:
             self.proven_start = max(self.proven_start, offset)
-        if self.missing_start and offset > self.missing_start.start:
+        if self.damage is not None and (missing := self.damage.missing_start) and offset > missing.start:
             self.give_up_missing(offset)
         if offset > self.log_start_offset:
             assert offset <= self.log_end_offset, f"{self.name} ends before {offset}"
@@ -799,14 +786,15 @@ class Log:
         self.deleter.delete_segments_before_start()
 
     def give_up_missing(self, offset: int) -> None:
-        """Take the offsets below this one out of `missing_start`. Raises KAFKA_STORAGE_ERROR."""
-        rest = range(offset, self.missing_start.stop) or range(0)
+        """Take the offsets below this one out of `damage.missing_start`. Raises KAFKA_STORAGE_ERROR."""
+        damage = self.damage_record()
+        rest = range(offset, damage.missing_start.stop) or range(0)
         try:
             log_notes.write_missing_start(self.directory.disk, self.path, rest)
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
                 raise self.directory.failed(error, f"deleting records of {self.name}") from error
-        self.missing_start = rest
+        damage.missing_start = rest
 
     def advance_log_start_after_sync(self, offset: int) -> None:
         """Raise the log start offset once a background flush has synced everything appended so far.

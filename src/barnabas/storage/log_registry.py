@@ -204,7 +204,7 @@ class LogRegistry:
         opened.flushes = self.group_commit
         opened.run = self.run
         opened.on_damage = self._damage_found
-        if opened.findings:
+        if opened.damage is not None and opened.damage.findings:
             self.conditions.setdefault(key, Condition())
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
@@ -361,7 +361,9 @@ class LogRegistry:
         advice = ""
         if not self.config.repairs:
             advice = f"; {self.advice_to_keep_running() or repair_advice(damaged.directory.path)}"
-        log.error("%s is corrupt: %s%s", damaged.name, list(damaged.findings.values())[-1], advice)
+        log.error(
+            "%s is corrupt: %s%s", damaged.name, list(damaged.damage_record().findings.values())[-1], advice
+        )
         if rescan:
             self._store_findings(damaged)
         self.on_damage(damaged)
@@ -378,21 +380,28 @@ class LogRegistry:
 
     def _store_findings(self, damaged: Log) -> None:
         """If this fails, the scrub finds the damage again after a restart."""
-        write = partial(log_notes.write_findings, self._disk, damaged.path, list(damaged.findings))
+        write = partial(
+            log_notes.write_findings, self._disk, damaged.path, list(damaged.damage_record().findings)
+        )
         self._run_blocking(write, lambda _: None)
 
     def replace_findings(
         self, known: Log, examined: Collection[tuple[int, int]], left: Mapping[tuple[int, int], str]
     ) -> None:
         """Record what a repair has left of the findings that it examined."""
-        before = known.findings
+        damage = known.damage_record()
+        before = damage.findings
         known.set_findings({**left, **{at: why for at, why in before.items() if at not in examined}})
-        if known.findings.keys() != before.keys():
+        if damage.findings.keys() != before.keys():
             self._store_findings(known)
 
     def forget_if_sound(self, key: TopicPartition) -> None:
         one = self.conditions.get(key)
-        if one and one.state is State.OPEN and not (one.is_busy or one.reason or self.logs[key].findings):
+        if (
+            one
+            and one.state is State.OPEN
+            and not (one.is_busy or one.reason or self.logs[key].damage_record().findings)
+        ):
             del self.conditions[key]
 
     def note_repair(self, repaired: Log) -> None:
@@ -416,7 +425,11 @@ class LogRegistry:
 
     def damaged(self) -> dict[TopicPartition, str]:
         """Return what is wrong with each log that is damaged or could not be opened."""
-        found = {key: self.logs[key].findings for key, one in self.conditions.items() if one.is_open}
+        found = {
+            key: self.logs[key].damage_record().findings
+            for key, one in self.conditions.items()
+            if one.is_open
+        }
         return self.unopened | {key: next(iter(one.values())) for key, one in found.items() if one}
 
     def repairable(self) -> list[TopicPartition]:

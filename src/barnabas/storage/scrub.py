@@ -50,9 +50,10 @@ class _SegmentCheck:
         self._request = scan_request(disk, segment, self.limit)
         self.is_sealed = segment.sealed
         self._file: DiskFile
+        epochs_fit = source.damage is None or source.damage.epochs_fit
         verifier = Verifier(
             lambda *span: read_once(self._file, *span), self.size, next_offset=segment.base_offset,
-            limit=self.limit, epochs=tuple(source.leader_epochs.entries) if source.epochs_fit else (),
+            limit=self.limit, epochs=tuple(source.leader_epochs.entries) if epochs_fit else (),
         )  # fmt: skip
         self.survey = Survey(verifier, end_offset=self.limit, has_gaps=True)
         self._batches = iter(self.survey)

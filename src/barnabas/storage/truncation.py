@@ -214,7 +214,7 @@ class LogTruncation:
                 log.directory.disk.unlink(path + TEMPORARY_SUFFIX)
 
     def _set_start(self, offset: int) -> None:
-        missing = self._log.missing_start
+        missing = self._log.damage.missing_start if self._log.damage else range(0)
         if missing and not offset < missing.stop < self._log.log_end_offset:
             self._log.give_up_missing(missing.stop)  # the log has no batch after that range any more
         if offset != self._log.log_start_offset:

@@ -210,7 +210,7 @@ def test_a_corrupt_batch_fails_the_load_instead_of_rewinding_the_state(
     toy.restart()
     assert toy.read("a").error == "NOT_COORDINATOR"
     assert "checksum" in caplog.text
-    assert "checksum" in toy.log("a").damage
+    assert "checksum" in toy.log("a").corruption
 
 
 def test_corrupt_batch_framing_fails_the_shard(

@@ -49,7 +49,7 @@ def test_any_flipped_bit_is_found_and_outlasts_a_restart(seed):
     manager.shutdown()
     restarted = machine.start(config=LogManagerConfig(repairs=False)).registry
     assert list(restarted.damaged()) == [("t", 0)]
-    assert restarted.unopened or restarted.get("t", 0).damage
+    assert restarted.unopened or restarted.get("t", 0).corruption
 
 
 def test_a_sound_log_is_read_whole_and_nothing_is_written():
@@ -59,7 +59,7 @@ def test_a_sound_log_is_read_whole_and_nothing_is_written():
     operations = set()
     machine.disk.on_operation = lambda what, _: operations.add(what)
     whole_pass(manager.scrub)
-    assert (manager.scrub.checked_bytes, log.damage, operations) == (log.size, None, {"read"})
+    assert (manager.scrub.checked_bytes, log.corruption, operations) == (log.size, None, {"read"})
 
 
 @pytest.mark.extended
@@ -91,7 +91,7 @@ def test_a_segment_that_changes_while_it_is_read_is_no_finding(change):
         "delete": lambda: manager.registry.delete("t", 0),
     }[change]()
     run_inline(*waiting.pop())
-    assert log.damage is None
+    assert log.corruption is None
 
 
 @pytest.mark.parametrize("suffix", [".index", ".timeindex"])
@@ -101,7 +101,7 @@ def test_a_wrong_index_entry_is_rebuilt(suffix):
     right = file.read_at(0, 100)
     file.write_at(7, [bytes([right[7] ^ 1])])
     whole_pass(manager.scrub)
-    assert (file.read_at(0, 100), log.damage) == (right, None)
+    assert (file.read_at(0, 100), log.corruption) == (right, None)
 
 
 def with_transactions(chance):
@@ -154,7 +154,7 @@ def test_no_fault_in_a_transaction_index_changes_what_consumers_skip(seed, caplo
     ) if seed % 6 else file.truncate(at)
     segment.drop_indexes()
     whole_pass(manager.scrub)
-    assert (hidden_offsets(log), log.damage) == (expected, None)
+    assert (hidden_offsets(log), log.corruption) == (expected, None)
     manager.shutdown()
     assert hidden_offsets(machine.start().registry.get("t", 0)) == expected
 
@@ -163,7 +163,7 @@ def test_leader_epochs_that_only_the_cache_has_wrong_are_no_finding(caplog):
     _, manager, log = started()
     log.leader_epochs.assign(1, 4)
     whole_pass(manager.scrub)
-    assert (log.findings, log.epochs_fit) == ({}, False)
+    assert (log.damage.findings, log.damage.epochs_fit) == ({}, False)
     assert "leader epochs do not fit" in caplog.text
 
 
@@ -176,7 +176,7 @@ def test_an_unreadable_segment_is_reported_but_takes_no_directory_offline():
 
     machine.disk.on_operation = refuse
     whole_pass(manager.scrub)
-    assert "Input/output error" in log.damage
+    assert "Input/output error" in log.corruption
     assert manager.shutdown()
     assert machine.start().registry.get("t", 0) is not None
 

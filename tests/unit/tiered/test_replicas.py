@@ -589,7 +589,7 @@ def test_a_segment_that_is_too_corrupt_to_upload_is_reported_as_damage(world):
     corrupt[-1] ^= 1
     node.append(bytes(corrupt), *numbered(20))
     node.settle()
-    assert "cannot be uploaded" in node.log.damage
+    assert "cannot be uploaded" in node.log.corruption
 
 
 @pytest.mark.extended

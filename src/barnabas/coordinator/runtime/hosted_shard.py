@@ -80,7 +80,7 @@ class HostedShard(Generic[ShardT]):
     def __init__(self, partition: Partition) -> None:
         self.partition = partition
         self.leader_epoch = partition.leader_epoch
-        self.repairs = partition.log.repairs
+        self.repairs = partition.log.repair_count
         self.state = ShardState.INITIAL
         self.shard: ShardT
         self.size: StateSize
@@ -106,7 +106,7 @@ class HostedShard(Generic[ShardT]):
             partition is self.partition
             and partition.leader_epoch == self.leader_epoch
             and self.can_host(partition)
-            and (self.state is not ShardState.FAILED or partition.log.repairs == self.repairs)
+            and (self.state is not ShardState.FAILED or partition.log.repair_count == self.repairs)
         )
 
     @staticmethod

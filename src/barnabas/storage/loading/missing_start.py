@@ -13,7 +13,7 @@ from typing import NamedTuple
 from barnabas.storage import log_notes
 from barnabas.storage.loading.gone_segments import UNPROVABLE
 from barnabas.storage.loading.verdict import Evidence
-from barnabas.storage.log import HOLE
+from barnabas.storage.log_damage import HOLE
 from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.verifier import Verifier

@@ -47,8 +47,9 @@ from barnabas.storage.loading.segment_check import (
 )
 from barnabas.storage.loading.trust import Trust
 from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, State, Verdict, judge
-from barnabas.storage.log import HOLE, Log
+from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_damage import HOLE
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.old_formats import begins_with_old, confirmed_start, remove_deleted
@@ -278,9 +279,8 @@ class OpeningLog:
             if self._segments.active.size:
                 _ = self._segments.active.leased  # only an open file can be written back if it is removed
             result = self._result(start, end)
-            result.log.missing_start = self._missing_start
             if log_notes.DAMAGED_FILE in (self._names or ()) or self._missing_start:
-                self._recall_findings(result.log)
+                self._recall_damage(result.log)
             has_risen = start > evidence.deleted_to and (self.keeps_start or verdict.lost_from is not None)
             has_moved = has_risen or self.has_lowered_start
             if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
@@ -658,7 +658,8 @@ class OpeningLog:
         disk.sync_dir(path)
         return lost_from
 
-    def _recall_findings(self, opened: Log) -> None:
+    def _recall_damage(self, opened: Log) -> None:
+        opened.damage_record().missing_start = self._missing_start
         places = log_notes.read_findings(self._disk, self.path)
         if self.keeps_start and self._missing_start.stop > opened.log_start_offset:
             places.append((self._segments.first.base_offset, HOLE))

@@ -331,7 +331,7 @@ class LogCleaner:
                 self._complete(run, result, began_ms)
         except ApiError as failure:
             log.error("%s", failure)
-            if known.damage is not None and known.directory.online:  # such as a removed segment
+            if known.corruption is not None and known.directory.online:  # such as a removed segment
                 self.trouble.mark_uncleanable(run.key, known, str(failure))
 
     def _off_loop(self, work: Work) -> Steps[OSError | None]:
@@ -386,7 +386,7 @@ class LogCleaner:
 
     def _swap(self, run: CleaningRun, result: CleaningResult) -> Steps[bool]:
         """Swap the compacted segments into the log, one for each sync; return whether all are in."""
-        missing = run.log.missing_start
+        missing = run.log.damage.missing_start if run.log.damage else range(0)
         if result.statistics.horizons_passed and missing and missing.stop <= run.log.log_start_offset:
             run.log.give_up_missing(missing.stop)
             log.warning(

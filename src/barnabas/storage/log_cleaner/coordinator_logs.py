@@ -53,7 +53,7 @@ class CoordinatorLogs:
             backoff_ms: the least time between two rolls. A scan follows each run at once, so a busy log would
                 otherwise be compacted without a pause.
         """
-        if not is_slow_to_load(log) or log.damage is not None or self._isr_source.out_of_sync(key):
+        if not is_slow_to_load(log) or log.corruption is not None or self._isr_source.out_of_sync(key):
             return
         now_ms = self._monotonic_ms()
         if now_ms < self._next_roll_ms.get(key, now_ms):

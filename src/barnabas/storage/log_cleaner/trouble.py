@@ -34,7 +34,7 @@ class CleanerTrouble:
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
         self.uncleanable: dict[TopicPartition, Log] = {}
-        self._repairs: dict[TopicPartition, int] = {}  # `Log.repairs` when it became uncleanable
+        self._repairs: dict[TopicPartition, int] = {}  # `Log.repair_count` when it became uncleanable
         self._failures: dict[TopicPartition, int] = {}
         self._try_at_ms: dict[TopicPartition, int] = {}
 
@@ -44,7 +44,7 @@ class CleanerTrouble:
         return len(self._failures)
 
     def is_uncleanable(self, key: TopicPartition, known: Log) -> bool:
-        if self.uncleanable.get(key) is known and self._repairs[key] != known.repairs:
+        if self.uncleanable.get(key) is known and self._repairs[key] != known.repair_count:
             del self.uncleanable[key]
         return self.uncleanable.get(key) is known
 
@@ -61,7 +61,7 @@ class CleanerTrouble:
     def mark_uncleanable(self, key: TopicPartition, known: Log, why: str) -> None:
         if not self.is_uncleanable(key, known):
             log.error("%s will not be cleaned until it is repaired or the broker restarts: %s", key, why)
-            self.uncleanable[key], self._repairs[key] = known, known.repairs
+            self.uncleanable[key], self._repairs[key] = known, known.repair_count
 
     def run_failed(
         self, key: TopicPartition, known: Log, kind: FailureKind, message: str, errno: int

@@ -67,7 +67,7 @@ class FutureLog:
         self._snapshots: set[int] = set()
         self._unsynced: dict[str, None] = {}
         self._unsynced_bytes = 0
-        self._cuts, self._repairs = source.durability.cuts, source.repairs
+        self._cuts, self._repairs = source.durability.cuts, source.repair_count
         self._limit_doublings = 0
         self._reached = self.end_offset  # `end_offset` after the running step
 
@@ -193,8 +193,8 @@ class FutureLog:
     def _remove_stale_copies(self, step: CopyStep) -> None:
         """Remove the copies of deleted segments. After a truncation or repair, which are rare, remove all."""
         source = self.source
-        if (source.durability.cuts, source.repairs) != (self._cuts, self._repairs):
-            self._cuts, self._repairs = source.durability.cuts, source.repairs
+        if (source.durability.cuts, source.repair_count) != (self._cuts, self._repairs):
+            self._cuts, self._repairs = source.durability.cuts, source.repair_count
             gone = list(self._copied)
         else:
             there = set(source.segments)

@@ -1,4 +1,4 @@
-"""The one record of a damaged replica, from the first finding until it is sound and can be elected again.
+"""The progress of a replica's repair, from the first finding until it is sound and can be elected again.
 
     finding           it leads, cannot repair a range,
     -------> OPEN --- and an in-sync replica is intact ---> HANDING_OVER
@@ -42,7 +42,7 @@ class State(Enum):
 
 @dataclass(slots=True, kw_only=True)
 class Condition:
-    """What is known about a damaged replica, and what is being done about it.
+    """What is being done about a damaged replica. An open log has the damage itself in `Log.damage`.
 
     Attributes:
         reason: why its log is not open, or what a standalone log lacks at its start.

@@ -20,7 +20,8 @@ from barnabas.base.retries import next_backoff
 from barnabas.storage import log_notes
 from barnabas.storage.loading.evidence import with_own_evidence
 from barnabas.storage.loading.segment_check import UnsupportedLogError, scan_segment
-from barnabas.storage.log import HOLE, WHOLE_LOG, Log
+from barnabas.storage.log import Log
+from barnabas.storage.log_damage import HOLE, WHOLE_LOG
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.repair import write_back
@@ -109,7 +110,7 @@ class LogRepair:
             condition = logs.conditions[key]
             is_allowed = logs.config.repairs
             if not is_allowed and condition.is_open:
-                logs.logs[key].hole_is_final = True
+                logs.logs[key].damage_record().hole_is_final = True
                 is_allowed = logs.logs[key].segments.active.needs_write_back()
             if is_allowed and room and not condition.is_busy and condition.due_ms <= self._now_ms():
                 condition.is_busy, room = True, room - 1
@@ -168,7 +169,8 @@ class LogRepair:
         # Another finding may have begun this attempt, and only the report stops appends.
         if (active.has_descriptor or not active.size) and known.report_if_removed(active):
             return (yield from self._write_back(key, known))
-        findings, repairs, reached = sorted(known.findings), known.repairs, (-1, 0)
+        record = known.damage_record()
+        findings, repairs, reached = sorted(record.findings), record.repairs, (-1, 0)
         places = [(one.base_offset, None) for one in known.segments] if WHOLE_LOG in findings else []
         left: dict[tuple[int, int], Damage] = {}
         cuts = known.durability.cuts
@@ -188,20 +190,20 @@ class LogRepair:
                     if rest := (yield from ranges.repair(path, damage)):
                         left[base_offset, damage.position] = rest
                     else:
-                        known.repairs += 1
+                        record.repairs += 1
                         segment.indexes_rebuilt, segment.first_timestamp = False, None
                         self._logs.note_repair(known)
                         self._manager.scrub.check_soon(known, base_offset, again=True)
         if self._logs.logs.get(key) is not known or known.durability.cuts != cuts:
             raise LogChangedError
-        if not left and known.repairs == repairs:
+        if not left and record.repairs == repairs:
             log.warning("%s was read again, and nothing is corrupt", key)
-            known.repairs += known.repairs < _SECOND_CHANCES
+            record.repairs += record.repairs < _SECOND_CHANCES
         # A finding near a range stays, or each failing fetch would report it as a new one.
         damaged = {base_offset for base_offset, _ in left}
         examined = [at for at in findings if at[0] not in damaged]
         self._logs.replace_findings(known, examined, {at: str(one) for at, one in left.items()})
-        known.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
+        record.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
         return list(left.values())
 
     def _write_back(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
@@ -223,7 +225,7 @@ class LogRepair:
             reason = f"writes are refused until it is written back, which failed: {error}"
             return [replace(lost, path=active.path(LOG_SUFFIX), reason=reason)]
         ranges.require_current()
-        known.repairs += 1
+        known.damage_record().repairs += 1
         self._logs.note_repair(known)
         self._manager.scrub.check_soon(known, active.base_offset, again=True)
         found, _ = yield from self._survey(known, active, 0, ranges)
@@ -262,7 +264,7 @@ class LogRepair:
         while True:
             verifier = Verifier(
                 partial(read_file, ranges.disk, path), size, position=start, next_offset=segment.base_offset,
-                limit=limit, epochs=ranges.epochs if known.epochs_fit else (),
+                limit=limit, epochs=ranges.epochs if known.damage_record().epochs_fit else (),
             )  # fmt: skip
             survey = Survey(verifier, end_offset=limit, has_gaps=ranges.is_compacted)
             yield from in_thread(partial(forget_cached, ranges.disk, path, start, PIECE_BYTES))
@@ -285,7 +287,13 @@ class LogRepair:
         """Take from other replicas a removed segment, or those for which an empty first one stands."""
         higher, path = known.segments.higher(segment.base_offset), segment.path(LOG_SUFFIX)
         first = max(segment.base_offset, known.log_start_offset)
-        end = known.hole_end() if is_hole else higher.base_offset if higher else known.log_end_offset
+        end = (
+            known.damage_record().hole_end()
+            if is_hole
+            else higher.base_offset
+            if higher
+            else known.log_end_offset
+        )
         if segment.needs_write_back():
             raise LogChangedError  # removed during this attempt
         if end <= first:
@@ -323,7 +331,7 @@ class LogRepair:
             ranges = self._ranges(key, known, later)
             if not ranges.disk.exists(later.path(LOG_SUFFIX)):
                 continue
-            if any(base_offset == later.base_offset for base_offset, _ in known.findings):
+            if any(base_offset == later.base_offset for base_offset, _ in known.damage_record().findings):
                 return True
             for damage in (yield from self._survey(known, later, None, ranges))[0][:1]:
                 known.report_damage(str(damage), at=(later.base_offset, damage.position))
@@ -349,7 +357,9 @@ class LogRepair:
             disk.sync_dir(known.path)
         except OSError as error:
             raise known.directory.failed(error, f"repairing {known.name}") from error
-        self._logs.replace_findings(known, [at for at in known.findings if at[0] == segment.base_offset], {})
+        self._logs.replace_findings(
+            known, [at for at in known.damage_record().findings if at[0] == segment.base_offset], {}
+        )
         self.replicas.stop_serving(key, reason)
         self._logs.close_as_damaged(key, reason).scanned_from = min(segment.base_offset, *stage.files)
 
@@ -394,7 +404,7 @@ def _install_active(known: Log, segment: LogSegment, ranges: RangeRepair, stage:
     if list(stage.files) != [segment.base_offset] or stage.size != segment.size:
         raise OSError(errno.EINVAL, "the other replicas' batches do not match the segment")
     yield from write_back.install(known, segment, stage.files[segment.base_offset])
-    known.repairs += 1
+    known.damage_record().repairs += 1
 
 
 def _advance(verifier: Verifier, batches: Iterator[object]) -> bool:

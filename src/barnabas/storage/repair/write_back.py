@@ -80,7 +80,7 @@ def write_back_now(known: Log) -> None:
         with suppress(OSError):
             disk.unlink(copy_path(segment))
         problem = f"{segment.path(LOG_SUFFIX)} was removed and cannot be written back: {error}"
-        if known.damage is None:
+        if known.corruption is None:
             log.error("%s; keep the broker running until it is", problem)
             known.report_damage(problem)
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, problem) from error

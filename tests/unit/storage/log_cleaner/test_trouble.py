@@ -156,4 +156,4 @@ def test_a_log_whose_compacted_segment_would_be_too_large_is_skipped_but_not_cal
     machine.work()
     machine.sleep(5 * BACKOFF_MS)
     assert machine.cleaned_topics.count("large") == 1
-    assert (log.damage, machine.offline) == (None, [])
+    assert (log.corruption, machine.offline) == (None, [])

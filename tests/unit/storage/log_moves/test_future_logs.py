@@ -256,7 +256,7 @@ def test_a_move_does_not_undo_a_repair_of_bytes_that_it_has_copied() -> None:
         machine.step()
     assert log.directory.path == "/a"
     file.write_at(65, [byte])
-    log.repairs += 1
+    log.damage_record().repairs += 1
     machine.run()
     assert (log.directory.path, records(log)) == ("/b", sound)
 
@@ -295,7 +295,7 @@ def test_retention_reads_again_if_the_log_moved_during_its_read(last: str) -> No
     )  # fmt: skip
     retention.begin()
     StepRunner().run(retention.expire())
-    assert (machine.failed, logs[KEY].damage) == ([], None)
+    assert (machine.failed, logs[KEY].corruption) == ([], None)
     assert (logs[KEY].directory.path, logs[KEY].log_start_offset) == (
         last,
         logs[KEY].segments.active.base_offset,
@@ -311,7 +311,7 @@ def test_the_scrub_does_not_take_a_move_for_corruption(last: str) -> None:
     )
     scrub.begin()
     scrub.step(1 << 30)
-    assert (log.directory.path, machine.failed, log.damage) == (last, [], None)
+    assert (log.directory.path, machine.failed, log.corruption) == (last, [], None)
 
 
 @pytest.mark.parametrize("last", ["/b", "/a"])
