@@ -265,7 +265,9 @@ class Run:
             self.world.run_for(500)
         self.world.start(victim)
         if victim != CONTROLLER:
-            assert not self.world.services(victim).logs.registry.misfits, f"a {kind} was taken for damage"
+            assert not self.world.services(victim).logs.registry.damaged.misfits, (
+                f"a {kind} was taken for damage"
+            )
 
     def delete_topics_only_on(self, wiped):
         """The topics of `election` have one replica, so its broker refuses an empty disk while they exist."""

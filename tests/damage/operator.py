@@ -85,7 +85,7 @@ class Operator:
         for (node_id, name), text in sorted(self.messages.items()):
             command = advice(text, name)
             is_current = node_id in self.world.brokers and name in map(
-                str, self.world.services(node_id).logs.registry.damaged()
+                str, self.world.services(node_id).logs.registry.damaged.reasons()
             )
             if command and is_current and self.commands.count((node_id, command)) < 2:
                 del self.messages[node_id, name]

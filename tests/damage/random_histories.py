@@ -102,13 +102,13 @@ def make_fault(world, chance, tmp_path):
 
 
 def heal(world, node_id, caplog, tmp_path):
-    for key in world.services(node_id).logs.registry.damaged():
-        if key in world.services(node_id).logs.registry.damaged():
+    for key in world.services(node_id).logs.registry.damaged.reasons():
+        if key in world.services(node_id).logs.registry.damaged.reasons():
             command = advice(caplog.text, key) or copy_again(caplog.text, key)
             assert command, "no advice"
             follow(world, node_id, command, tmp_path)
             settle(world)
-    assert world.services(node_id).logs.registry.damaged() == {}
+    assert world.services(node_id).logs.registry.damaged.reasons() == {}
 
 
 def run_history(kind, seed, tmp_path, caplog, rounds=ROUNDS):

@@ -117,13 +117,13 @@ def stored(stage, node_id):
 
 
 def damaged(stage, node_id):
-    return stage.services(node_id).logs.registry.damaged()
+    return stage.services(node_id).logs.registry.damaged.reasons()
 
 
 def wait_until_healed(stage, values=VALUES):
     def is_healed():
         registries = [stage.services(node_id).logs.registry for node_id in stage.brokers]
-        return stage.is_in_sync() and not any(one.conditions for one in registries)
+        return stage.is_in_sync() and not any(one.damaged.conditions for one in registries)
 
     stage.run_until(is_healed, every_ms=50)
     stage.run_for(500)

@@ -86,9 +86,11 @@ def run_case(case, caplog):
             after = {}
         logs = world.services(VICTIM).logs
         world.run_until(lambda: logs.statistics()["scrub_passes"], every_ms=500)
-        world.run_until(lambda: not logs.registry.damaged() or "is not repaired" in caplog.text, every_ms=100)
+        world.run_until(
+            lambda: not logs.registry.damaged.reasons() or "is not repaired" in caplog.text, every_ms=100
+        )
         world.run_for(1000)
-        left, repairs = logs.registry.damaged(), logs.registry.repairs
+        left, repairs = logs.registry.damaged.reasons(), logs.registry.damaged.repairs
         for key in left:
             assert is_unprovable(kind, fault), left
             assert world.observe() == expected
@@ -96,7 +98,9 @@ def run_case(case, caplog):
             command = copy_again(caplog.text, key)
             assert command[0] == "mv"
             follow_with_a_second_fault(world, key, command)
-        world.run_until(lambda: world.is_in_sync() and not world.services(VICTIM).logs.registry.conditions)
+        world.run_until(
+            lambda: world.is_in_sync() and not world.services(VICTIM).logs.registry.damaged.conditions
+        )
         world.check_served(), world.check_derived()
         world.run_for(200)
         assert world.observe() == expected

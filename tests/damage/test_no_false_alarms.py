@@ -48,7 +48,11 @@ def read(world, topic):
 def assert_no_alarm(world, caplog):
     for node_id in world.replicas:
         logs = world.services(node_id).logs
-        assert (logs.registry.damaged(), logs.registry.problems, logs.registry.repairs) == ({}, {}, 0)
+        assert (
+            logs.registry.damaged.reasons(),
+            logs.registry.damaged.problems,
+            logs.registry.damaged.repairs,
+        ) == ({}, {}, 0)
     assert not [
         one.getMessage() for one in caplog.records if one.levelno >= logging.ERROR and "corrupt" in one.msg
     ]

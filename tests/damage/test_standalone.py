@@ -47,7 +47,7 @@ def attempt(world, caplog):
         return None, str(error)
     world.run_until(lambda: world.services(1).logs.statistics()["scrub_passes"], every_ms=500)
     try:
-        if not world.services(1).logs.registry.damaged():
+        if not world.services(1).logs.registry.damaged.reasons():
             return world.observe(), ""
     except UnavailableError:
         pass

@@ -402,7 +402,7 @@ def test_no_append_goes_into_a_file_that_is_known_to_be_removed(tmp_path):
         steady = Steady(broker, partitions=1)
         log = broker.partition("t", 0).log
         path = log.segments.active.path(".log")
-        broker.logs.registry.on_damage = lambda _: None
+        broker.logs.registry.damaged.on_damage = lambda _: None
         os.unlink(path)
         log.report_if_removed(log.segments.active)
         assert [steady.produce() for _ in range(3)] == [[FAILED]] * 3

@@ -149,7 +149,10 @@ class Checker:
         broker = world.broker
         directory = broker.logs.directories[0]
         expect(directory.online, f"the log directory is offline: {directory.failure}")
-        expect(not broker.logs.registry.unopened, f"logs were not opened: {broker.logs.registry.unopened}")
+        expect(
+            not broker.logs.registry.damaged.unopened,
+            f"logs were not opened: {broker.logs.registry.damaged.unopened}",
+        )
         known_ids = {topic.topic_id for topic in world.topics}
         for topic in world.topics:
             topic.check(broker.image, known_ids)

@@ -25,4 +25,4 @@ def repair(machine, manager, *copies):
     repairs.start()
     while calls:
         calls.pop(0)()
-    return manager.registry.damaged()
+    return manager.registry.damaged.reasons()

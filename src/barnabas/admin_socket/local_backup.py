@@ -63,7 +63,7 @@ def _obstacle(services: Services) -> str | None:
         return CLUSTER_PROCEDURE
     if reason := _disk_obstacle(services):
         return reason
-    for key, reason in services.logs.registry.damaged().items():
+    for key, reason in services.logs.registry.damaged.reasons().items():
         return f"{key} must be repaired first: {reason}"
     if count := services.replicas.partitions.unopened_count:
         return f"the backup would lack offline partitions ({count}); the broker's log names them"

@@ -30,7 +30,7 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     ]
     problems += [
         f"the disk of {directory.path} is full and takes no records; delete a topic or lower a retention"
-        + ", or delete *.quarantine files" * bool(services.logs.registry.quarantined)
+        + ", or delete *.quarantine files" * bool(services.logs.registry.damaged.quarantined)
         for directory in services.logs.directories
         if directory.online and directory.is_full
     ]
@@ -49,7 +49,9 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     problems += local.login_problems()  # all brokers may share the key, and their tickets still work
     if services.timeline.hold is not None:
         problems.append(str(services.timeline.hold))
-    damaged = sorted((services.logs.registry.problems | services.logs.registry.damaged()).items())
+    damaged = sorted(
+        (services.logs.registry.damaged.problems | services.logs.registry.damaged.reasons()).items()
+    )
     return {
         # One damaged partition must not make a load balancer withhold all the others.
         "ready": is_ready,

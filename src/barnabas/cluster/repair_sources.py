@@ -108,7 +108,7 @@ class ClusterReplicas(Replicas):
         committed = self._logs.checkpoints.unopened_marks.get(key, 0)
         is_dispensable = condition.is_open or (yield from self._leader_end(key)) >= committed  # R21
         condition.may_elect_unclean = yield from self._may_elect_unclean(key)
-        if self._logs.conditions.get(key) is not condition:
+        if self._logs.damaged.conditions.get(key) is not condition:
             raise LogChangedError
         condition.is_intact = {
             one: reply is ErrorCode.NONE
@@ -116,7 +116,7 @@ class ClusterReplicas(Replicas):
             if reply is ErrorCode.CORRUPT_MESSAGE or (reply is ErrorCode.NONE and is_dispensable)
         }
         condition.responses = {}
-        state, root = self._image.partition(*key), self._logs.directory_of(key).path
+        state, root = self._image.partition(*key), self._logs.damaged.directory_of(key).path
         if state is None or self._node_id not in state.replicas:
             return f"this broker no longer has that replica, so you may delete {root}/{key}"
         if intact := [one for one in self.successors(state) if condition.is_intact.get(one)]:

@@ -86,7 +86,7 @@ class ReplicaRepair:
         partition, log, condition = (
             self._assigned(key),
             self._logs.logs.get(key),
-            self._logs.conditions.get(key),
+            self._logs.damaged.conditions.get(key),
         )
         if partition and log and condition and condition.may_lead and partition.leader == self._node_id:
             log.damage_record().hands_over &= self._should_hand_over(key, condition, partition)
@@ -104,7 +104,7 @@ class ReplicaRepair:
         return self._image.topics[key.topic].topic_id, key.partition
 
     def _step(self, ranges: LogRepair) -> None:
-        for key, condition in sorted(self._logs.conditions.items()):
+        for key, condition in sorted(self._logs.damaged.conditions.items()):
             if (partition := self._assigned(key)) is None:
                 continue
             if condition.seen != (seen := (partition.partition_epoch, list(self._others.peers(key)))):
@@ -118,8 +118,8 @@ class ReplicaRepair:
             elif (state := self._next_state(key, condition, partition)) is not condition.state:
                 condition.state = state
                 self.report([self._identity(key)])
-            self._logs.forget_if_sound(key)
-        self._is_running = bool(self._logs.conditions)
+            self._logs.damaged.forget_if_sound(key)
+        self._is_running = bool(self._logs.damaged.conditions)
         if self._is_running:
             self._controller.quorum.connector.call_later(_INTERVAL_MS, partial(self._step, ranges))
 
@@ -137,7 +137,7 @@ class ReplicaRepair:
             case State.RETURNING if leader != NO_LEADER and self._others.can_lead(partition, own):
                 return State.OPEN
             case State.COPYING if self._has_caught_up(key, partition):
-                self._logs.end_copy(self._logs.logs[key])
+                self._logs.damaged.end_copy(self._logs.logs[key])
                 _log.info("%s is repaired", key)
                 return State.RETURNING
             case State.CLOSED if condition.is_copy and self._may_copy_again(condition, partition):
@@ -209,7 +209,7 @@ class ReplicaRepair:
     def _should_put_back(self, key: TopicPartition, condition: Condition, partition: PartitionImage) -> bool:
         """Whether a copy has no leader to go on from, or has been stuck for a while."""
         logs, now_ms = self._logs, self._replicas.clock.monotonic_ms()
-        if not (condition.is_copy and condition.may_put_back and key in logs.quarantined):
+        if not (condition.is_copy and condition.may_put_back and key in logs.damaged.quarantined):
             return False
         if condition.is_busy:
             return False
@@ -228,11 +228,11 @@ class ReplicaRepair:
         try:
             if condition.is_open:
                 self._others.stop_serving(key, reason)
-                logs.close_as_damaged(key, reason)
-            directory, evidence = logs.directory_of(key), condition.evidence
+                logs.damaged.close_as_damaged(key, reason)
+            directory, evidence = logs.damaged.directory_of(key), condition.evidence
             disk, path = directory.disk, f"{directory.path}/{key}"
             old = yield from in_thread(partial(old_log, disk, path, is_compacted=evidence.compacted))
-            if old and logs.conditions.get(key) is condition:
+            if old and logs.damaged.conditions.get(key) is condition:
                 end = yield from in_thread(partial(put_back, disk, path, old))
                 condition.evidence = replace(evidence, known_end=end, gapless_from=None, restored=True)
                 condition.scanned_from = 0

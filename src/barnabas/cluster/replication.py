@@ -75,7 +75,7 @@ class Replication:
         repair = ReplicaRepair(
             self.controller, self._replicas, logs.registry, self.fetchers, peers=self._peers, ranges=ranges
         )
-        repair.report, self._conditions = report, logs.registry.conditions
+        repair.report, self._conditions = report, logs.registry.damaged.conditions
         self.isr_changes.on_no_progress = lambda partition, offset: logs.scrub.check_soon(
             partition.log, offset
         )

@@ -433,11 +433,11 @@ class Broker:
         )
         self._cleaning.start()
         self._controller.subscribe(self._metadata_changed)
-        self._logs.registry.on_damage = lambda log: self._repair.start(
+        self._logs.registry.damaged.on_damage = lambda log: self._repair.start(
             TopicPartition(log.topic, log.partition)
         )
         role.watch_replicas(self._logs, self._moves, lambda: self._repair)
-        if self._logs.registry.repairable():
+        if self._logs.registry.damaged.repairable():
             self._repair.start()
         self._moves.report_all_directories()
 

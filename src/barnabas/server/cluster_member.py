@@ -294,7 +294,7 @@ class ClusterMember:
         has no leader or this broker is in its ISR or ELR.
         """
         node_id = self._settings.node_id
-        for key in sorted(logs.registry.misfits - logs.registry.unopened.keys()):
+        for key in sorted(logs.registry.damaged.misfits - logs.registry.damaged.unopened.keys()):
             _log.warning(
                 "%s does not end at its checkpointed offset; is it corrupt or replaced? "
                 "Unless it is now renamed to -stray and copied again, check it with barnabas doctor",

@@ -473,9 +473,9 @@ class LogManager:
         return {
             "logs": len(self.registry.logs),
             "offline_directories": sum(not directory.online for directory in self.directories),
-            "damaged_logs": len(self.registry.damaged()),
-            "repairs": self.registry.repairs,
-            "quarantined_bytes": self.registry.quarantined_bytes(),
+            "damaged_logs": len(self.registry.damaged.reasons()),
+            "repairs": self.registry.damaged.repairs,
+            "quarantined_bytes": self.registry.damaged.quarantined_bytes(),
             "scrubbed_bytes": self._scrub.checked_bytes if self._scrub else 0,
             "scrub_passes": self._scrub.passes if self._scrub else 0,
             "pending_deletions": len(self.registry.deletions),

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
-from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints
 from barnabas.storage.checkpoints.stale_entries import StaleEntries
 from barnabas.storage.deletions import PendingDeletions
@@ -21,20 +18,16 @@ from barnabas.storage.flush.group_commit import GroupCommit
 from barnabas.storage.letter_case import require_free_name
 from barnabas.storage.loading.directory_loading import LoadedDirectory
 from barnabas.storage.loading.evidence import without_checkpoints
-from barnabas.storage.loading.recovery import OpeningLog, open_log, repair_advice
-from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.storage.log_moves.placement import LogPlacement
-from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, parse_name, stray_name
+from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, stray_name
 from barnabas.storage.producer_state.limit import ProducerLimit
-from barnabas.storage.quarantine import quarantined_bytes
-from barnabas.storage.repair.condition import Condition, State
-from barnabas.storage.segment import LOG_SUFFIX
+from barnabas.storage.repair.damaged_logs import DamagedLogs
 from barnabas.storage.segment_cache import SegmentCache
-from barnabas.storage.swap_files import is_offset
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking
@@ -52,11 +45,8 @@ class LogRegistry:
 
     Attributes:
         logs: the open logs; read-only for callers.
-        conditions: of the logs that are damaged, or could not be opened.
-        misfits: logs that `set_aside` may rename: damaged ones, and those that end past their checkpoint.
-        quarantined: logs that may have quarantine files.
+        damaged: those that are damaged, and the logs that could not be opened.
         run: see `Log.run`.
-        on_damage: called when damage is found in an open log.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
         config: replaced when the broker's configs change.
         group_commit: syncs logs that reach `flush.messages`; must be stopped at shutdown.
@@ -85,14 +75,8 @@ class LogRegistry:
         self.config = config
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
-        self.conditions: dict[TopicPartition, Condition] = {}
-        self.misfits: set[TopicPartition] = set()
-        self.repairs = 0
-        self.quarantined: set[TopicPartition] = set()
+        self.damaged = DamagedLogs(self, disk, run_blocking)
         self.run: int | None = None
-        self.on_damage: Callable[[Log], None] = lambda _: None
-        self._disk = disk
-        self._run_blocking = run_blocking
         self.high_watermarks: dict[tuple[str, int], int] = {}
         # Set by the replica layer. Nothing expires in a partition for which it returns None.
         self.retention_high_watermark: Callable[[TopicPartition], int | None] = lambda _: None
@@ -114,7 +98,7 @@ class LogRegistry:
         self.deletions.on_error = self._on_unlink_error
         self.stale = StaleEntries(self.checkpoints)
         for directory in directories:
-            directory.on_missing_file = self._file_is_missing
+            directory.on_missing_file = self.damaged.file_is_missing
 
     # Logs --------------------------------------------------------------------------------------
 
@@ -144,8 +128,8 @@ class LogRegistry:
                 known.assign_topic_id(topic_id)
             known.config = config
             return known
-        if key in self.conditions:
-            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.conditions[key].reason)
+        if key in self.damaged.conditions:
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.damaged.conditions[key].reason)
         if not is_new and not all(directory.online for directory in self.directories):
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key} may be in a directory that is offline")
         for directory in self.directories:
@@ -203,9 +187,7 @@ class LogRegistry:
         self.logs[key] = opened
         opened.flushes = self.group_commit
         opened.run = self.run
-        opened.on_damage = self._damage_found
-        if opened.damage is not None and opened.damage.findings:
-            self.conditions.setdefault(key, Condition())
+        self.damaged.watch(key, opened)
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
@@ -255,7 +237,7 @@ class LogRegistry:
             self._move_away(key, gone, self._stray_name(key))
         for directory in self.directories:
             is_unopened_here = key in self.checkpoints.unopened_starts[directory.path]
-            if is_unopened_here and key in self.misfits and directory.online:
+            if is_unopened_here and key in self.damaged.misfits and directory.online:
                 self._set_unopened_aside(key, directory)
 
     def _stray_name(self, key: TopicPartition) -> str:
@@ -273,7 +255,7 @@ class LogRegistry:
         self._forget_unopened(key, directory)
 
     def _forget_unopened(self, key: TopicPartition, directory: LogDirectory) -> None:
-        del self.conditions[key], self.checkpoints.unopened_starts[directory.path][key]
+        del self.damaged.conditions[key], self.checkpoints.unopened_starts[directory.path][key]
         self.checkpoints.unopened_points[directory.path].pop(key, None)
         self.checkpoints.forget_cleaned(key, directory)
         self.stale.list_all([key])
@@ -282,7 +264,7 @@ class LogRegistry:
         if self.made_future_logs is not None:
             self.made_future_logs.forget(key)
         self.high_watermarks.pop(key, None)
-        self.conditions.pop(key, None)
+        self.damaged.conditions.pop(key, None)
         gone.run = gone.on_damage = None  # a sync or a read may still finish
         self.checkpoints.forget_cleaned(key, gone.directory)
         self.stale.add(key)
@@ -325,6 +307,11 @@ class LogRegistry:
 
         self._topic_id_writes.run(new, steps, then)
 
+    @property
+    def copying(self) -> set[TopicPartition]:
+        """The logs of which an earlier release began a copy that has not caught up."""
+        return {key for key, one in self.damaged.conditions.items() if one.is_copy}
+
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
         return self.checkpoints.logs_of(directory)
 
@@ -333,7 +320,7 @@ class LogRegistry:
         for key, known in self.logs_of(directory).items():
             known.abandon()
             del self.logs[key]
-            self.conditions.pop(key, None)
+            self.damaged.conditions.pop(key, None)
         directory.log_count = 0
 
     def _on_unlink_error(self, path: str, error: OSError) -> None:
@@ -342,176 +329,18 @@ class LogRegistry:
             if path.startswith(f"{directory.path}/") and directory.online:
                 directory.failed(error, f"deleting {path}")
 
-    # Damage ------------------------------------------------------------------------------------
-
-    def _file_is_missing(self, path: str) -> ApiError | None:
-        """Report the removal of an open log's segment, and return the error for whoever needed it."""
-        folder, name = os.path.split(path)
-        key, stem = parse_name(os.path.basename(folder)), name.removesuffix(LOG_SUFFIX)
-        if key is None or key not in self.logs or not is_offset(stem):
-            return None
-        segment = self.logs[key].segments.floor(int(stem))
-        if segment is None or not self.logs[key].report_if_removed(segment):
-            return None
-        code = ErrorCode.CORRUPT_MESSAGE if segment.sealed else ErrorCode.KAFKA_STORAGE_ERROR
-        return ApiError(code, f"{path} is missing")
-
-    def _damage_found(self, damaged: Log, rescan: bool) -> None:
-        self.conditions.setdefault(TopicPartition(damaged.topic, damaged.partition), Condition())
-        advice = ""
-        if not self.config.repairs:
-            advice = f"; {self.advice_to_keep_running() or repair_advice(damaged.directory.path)}"
-        log.error(
-            "%s is corrupt: %s%s", damaged.name, list(damaged.damage_record().findings.values())[-1], advice
-        )
-        if rescan:
-            self._store_findings(damaged)
-        self.on_damage(damaged)
-
-    def advice_to_keep_running(self) -> str | None:
-        """Return what replaces the advice about any log while a stop could destroy records, or None."""
-        for key in self.conditions:
-            if key in self.logs and (active := self.logs[key].segments.active).needs_write_back():
-                return (
-                    f"keep the broker running until it has written {active.path(LOG_SUFFIX)} back from its "
-                    f"open file, which needs {active.size} bytes of disk space"
-                )
-        return None
-
-    def _store_findings(self, damaged: Log) -> None:
-        """If this fails, the scrub finds the damage again after a restart."""
-        write = partial(
-            log_notes.write_findings, self._disk, damaged.path, list(damaged.damage_record().findings)
-        )
-        self._run_blocking(write, lambda _: None)
-
-    def replace_findings(
-        self, known: Log, examined: Collection[tuple[int, int]], left: Mapping[tuple[int, int], str]
-    ) -> None:
-        """Record what a repair has left of the findings that it examined."""
-        damage = known.damage_record()
-        before = damage.findings
-        known.set_findings({**left, **{at: why for at, why in before.items() if at not in examined}})
-        if damage.findings.keys() != before.keys():
-            self._store_findings(known)
-
-    def forget_if_sound(self, key: TopicPartition) -> None:
-        one = self.conditions.get(key)
-        if (
-            one
-            and one.state is State.OPEN
-            and not (one.is_busy or one.reason or self.logs[key].damage_record().findings)
-        ):
-            del self.conditions[key]
-
-    def note_repair(self, repaired: Log) -> None:
-        self.repairs += 1
-        self.quarantined.add(TopicPartition(repaired.topic, repaired.partition))
-
-    @property
-    def unopened(self) -> dict[TopicPartition, str]:
-        """Why each log is not open, although it is on disk."""
-        return {key: one.reason for key, one in self.conditions.items() if not one.is_open}
-
-    @property
-    def problems(self) -> dict[TopicPartition, str]:
-        """What is missing from logs that opened all the same."""
-        return {key: one.reason for key, one in self.conditions.items() if one.is_open and one.reason}
-
-    @property
-    def copying(self) -> set[TopicPartition]:
-        """The logs of which an earlier release began a copy that has not caught up."""
-        return {key for key, one in self.conditions.items() if one.is_copy}
-
-    def damaged(self) -> dict[TopicPartition, str]:
-        """Return what is wrong with each log that is damaged or could not be opened."""
-        found = {
-            key: self.logs[key].damage_record().findings
-            for key, one in self.conditions.items()
-            if one.is_open
-        }
-        return self.unopened | {key: next(iter(one.values())) for key, one in found.items() if one}
-
-    def repairable(self) -> list[TopicPartition]:
-        """Return the damaged logs that a repair can work on."""
-        return [
-            key
-            for key in sorted(self.damaged())
-            if (key in self.logs or (self.run is None and key in self.misfits))
-            and self.directory_of(key).online
-        ]
-
-    def directory_of(self, key: TopicPartition) -> LogDirectory:
-        """Return the log directory of a log that is open or in `unopened`."""
-        if key in self.logs:
-            return self.logs[key].directory
-        return next(one for one in self.directories if key in self.checkpoints.unopened_starts[one.path])
-
-    def adopt_repaired(self, key: TopicPartition, opened: Log) -> None:
-        """Register a log that could not be opened before. Raises KAFKA_STORAGE_ERROR."""
-        directory, checkpoints, condition = opened.directory, self.checkpoints, self.conditions[key]
-        condition.state, condition.reason = State.COPYING if condition.is_copy else State.RETURNING, ""
-        del checkpoints.unopened_starts[directory.path][key]
-        point = checkpoints.unopened_points[directory.path].pop(key, 0)
-        self.high_watermarks[key] = min(checkpoints.unopened_marks.pop(key, 0), opened.log_end_offset)
-        self.misfits.discard(key)
-        self.add(key, opened)
-        self.note_repair(opened)
-        if opened.recovery_point < point:
-            checkpoints.recovery_point_lowered(opened)
-
-    def close_as_damaged(self, key: TopicPartition, reason: str) -> Condition:
-        """Close a log that nobody uses, so that its files can change. A repair then opens it again.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        known, checkpoints = self.logs[key], self.checkpoints
-        if self.made_future_logs is not None:
-            self.made_future_logs.forget(key)
-        known.end_cleaning()
-        known.close()
-        del self.logs[key]
-        known.run = known.on_damage = None
-        known.directory.log_count -= 1
-        config, path, end = known.config, known.directory.path, known.log_end_offset
-        checkpoints.unopened_starts[path][key] = known.log_start_offset
-        checkpoints.unopened_points[path][key] = end
-        self.misfits.add(key)
-        condition = self.conditions.setdefault(key, Condition())
-        condition.state, condition.reason, condition.scanned_from = State.CLOSED, reason, 0
-        condition.evidence = Evidence(
-            scan_from=end, known_end=end, log_start=known.log_start_offset, gapless=(),
-            compacted=config.compact or checkpoints.was_compacted(key), tiered=config.remote_storage_enable,
-            was_tiered=config.remote_log_delete_on_disable,
-        )  # fmt: skip
-        return condition
-
-    def quarantined_bytes(self) -> int:
-        paths = (f"{one.path}/{key}" for key in self.quarantined for one in self.directories if one.online)
-        return quarantined_bytes(self._disk, paths)
-
-    def end_copy(self, copied: Log) -> None:
-        """Remove the marker of a copy. One that stays only costs a wait after the next startup."""
-        self.conditions[TopicPartition(copied.topic, copied.partition)].is_copy = False
-        self._run_blocking(
-            partial(self._disk.unlink, f"{copied.path}/{log_notes.COPYING_FILE}"), lambda _: None
-        )
-
     # Checkpoints -------------------------------------------------------------------------------
 
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
         """Remember a directory's checkpointed offsets and unopened logs. Call after its logs were added."""
-        self.conditions |= loaded.conditions
-        self.misfits |= loaded.misfits
-        self.quarantined |= loaded.quarantined
+        self.damaged.adopt_loaded(loaded)
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
         self.checkpoints.unopened_starts[directory.path] = loaded.unopened_starts
         self.checkpoints.unopened_points[directory.path] = loaded.unopened_points
         self.checkpoints.unopened_marks |= loaded.unopened_marks
         self.high_watermarks.update(loaded.high_watermarks)
         self.stale.list_all(
-            key for key in loaded.checkpointed if key not in self.logs and key not in self.conditions
+            key for key in loaded.checkpointed if key not in self.logs and key not in self.damaged.conditions
         )
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:

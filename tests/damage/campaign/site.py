@@ -209,7 +209,7 @@ class Site(ClusterSimulator):
 
     def is_damaged(self, node_id):
         """Whether `barnabas_damaged_logs` counts the partition."""
-        return (TOPIC, 0) in self.services(node_id).logs.registry.damaged()
+        return (TOPIC, 0) in self.services(node_id).logs.registry.damaged.reasons()
 
     def command(self, *words):
         """Run `barnabas` at the simulated time, and return its result."""

@@ -208,7 +208,7 @@ def test_a_log_that_cannot_be_opened_is_offline_without_affecting_others() -> No
     machine.disk.open("/a/bad-0/partition.metadata").write_at(0, [b"version: 9"])
     manager = machine.start()
     assert ("good", 0) in manager.registry.logs
-    assert list(manager.registry.unopened) == [("bad", 0)]
+    assert list(manager.registry.damaged.unopened) == [("bad", 0)]
     with pytest.raises(ApiError) as raised:
         machine.log(manager, "bad")
     assert raised.value.code is ErrorCode.KAFKA_STORAGE_ERROR
@@ -343,7 +343,10 @@ def test_a_log_that_ends_before_its_recovery_point_stays_offline_and_keeps_that_
     machine.disk.open(path).truncate(SIZE)
     for _ in range(2):
         manager = machine.start()
-        assert "ends at offset 1, although it was synced up to offset 2" in manager.registry.unopened["t", 0]
+        assert (
+            "ends at offset 1, although it was synced up to offset 2"
+            in manager.registry.damaged.unopened["t", 0]
+        )
         manager.shutdown()
         assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 +1\n")
 

@@ -44,12 +44,12 @@ def test_any_flipped_bit_is_found_and_outlasts_a_restart(seed):
     file = segment.leased.file
     file.write_at(position, [bytes([file.read_at(position, 1)[0] ^ 1 << chance.randrange(8)])])
     whole_pass(manager.scrub)
-    assert segment.path(".log") in manager.registry.damaged()["t", 0]
+    assert segment.path(".log") in manager.registry.damaged.reasons()["t", 0]
     assert manager.statistics()["damaged_logs"] == 1
     manager.shutdown()
     restarted = machine.start(config=LogManagerConfig(repairs=False)).registry
-    assert list(restarted.damaged()) == [("t", 0)]
-    assert restarted.unopened or restarted.get("t", 0).corruption
+    assert list(restarted.damaged.reasons()) == [("t", 0)]
+    assert restarted.damaged.unopened or restarted.get("t", 0).corruption
 
 
 def test_a_sound_log_is_read_whole_and_nothing_is_written():

@@ -137,6 +137,7 @@ MODULES: Final = (
     "barnabas.storage.log_moves.future_logs",
     "barnabas.storage.log_registry",
     "barnabas.storage.producer_state.states",
+    "barnabas.storage.repair.damaged_logs",
     "barnabas.storage.repair.log_repair",
     "barnabas.storage.repair.quarantined",
     "barnabas.storage.repair.ranges",

@@ -98,16 +98,16 @@ class LogRepair:
 
     def start(self, key: TopicPartition | None = None) -> None:
         """Try a log again now, or every damaged log."""
-        conditions = self._logs.conditions
+        conditions = self._logs.damaged.conditions
         for one in conditions if key is None else conditions.keys() & {key}:
             conditions[one].due_ms = conditions[one].pause_ms = 0
         self._call_soon(self._begin_due)
 
     def _begin_due(self) -> None:
         logs = self._logs
-        room = _AT_ONCE_MAX - sum(one.is_busy for one in logs.conditions.values())
-        for key in logs.repairable():
-            condition = logs.conditions[key]
+        room = _AT_ONCE_MAX - sum(one.is_busy for one in logs.damaged.conditions.values())
+        for key in logs.damaged.repairable():
+            condition = logs.damaged.conditions[key]
             is_allowed = logs.config.repairs
             if not is_allowed and condition.is_open:
                 logs.logs[key].damage_record().hole_is_final = True
@@ -136,13 +136,13 @@ class LogRepair:
         self._call_soon(self._begin_due)
         for listener in self.listeners:
             listener(key)
-        self._logs.forget_if_sound(key)
+        self._logs.damaged.forget_if_sound(key)
 
     def _report(self, key: TopicPartition, condition: Condition) -> Steps[None]:
         advice = yield from self.replicas.examine(key, condition)
         if any(one.kind == OLD_FORMAT for one in condition.left):
             advice = ""  # no copy of such records can be fetched
-        advice = self._logs.advice_to_keep_running() or advice or self._doctor_advice(key, condition)
+        advice = self._logs.damaged.advice_to_keep_running() or advice or self._doctor_advice(key, condition)
         places = {} if condition.left else {advice: condition.reason}
         for one in condition.left:
             responses = condition.responses.get(one, [])
@@ -192,7 +192,7 @@ class LogRepair:
                     else:
                         record.repairs += 1
                         segment.indexes_rebuilt, segment.first_timestamp = False, None
-                        self._logs.note_repair(known)
+                        self._logs.damaged.note_repair(known)
                         self._manager.scrub.check_soon(known, base_offset, again=True)
         if self._logs.logs.get(key) is not known or known.durability.cuts != cuts:
             raise LogChangedError
@@ -202,7 +202,7 @@ class LogRepair:
         # A finding near a range stays, or each failing fetch would report it as a new one.
         damaged = {base_offset for base_offset, _ in left}
         examined = [at for at in findings if at[0] not in damaged]
-        self._logs.replace_findings(known, examined, {at: str(one) for at, one in left.items()})
+        self._logs.damaged.replace_findings(known, examined, {at: str(one) for at, one in left.items()})
         record.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
         return list(left.values())
 
@@ -226,11 +226,11 @@ class LogRepair:
             return [replace(lost, path=active.path(LOG_SUFFIX), reason=reason)]
         ranges.require_current()
         known.damage_record().repairs += 1
-        self._logs.note_repair(known)
+        self._logs.damaged.note_repair(known)
         self._manager.scrub.check_soon(known, active.base_offset, again=True)
         found, _ = yield from self._survey(known, active, 0, ranges)
         if not found:  # the removal shares its place with any corruption of the first batch
-            self._logs.replace_findings(known, [(active.base_offset, 0)], {})
+            self._logs.damaged.replace_findings(known, [(active.base_offset, 0)], {})
         return []
 
     def _ranges(self, key: TopicPartition, known: Log, segment: LogSegment) -> RangeRepair:
@@ -357,20 +357,20 @@ class LogRepair:
             disk.sync_dir(known.path)
         except OSError as error:
             raise known.directory.failed(error, f"repairing {known.name}") from error
-        self._logs.replace_findings(
+        self._logs.damaged.replace_findings(
             known, [at for at in known.damage_record().findings if at[0] == segment.base_offset], {}
         )
         self.replicas.stop_serving(key, reason)
-        self._logs.close_as_damaged(key, reason).scanned_from = min(segment.base_offset, *stage.files)
+        self._logs.damaged.close_as_damaged(key, reason).scanned_from = min(segment.base_offset, *stage.files)
 
     # Closed logs
 
     def _repair_closed(self, key: TopicPartition, condition: Condition) -> Steps[list[Damage]]:
-        logs, directory = self._logs, self._logs.directory_of(key)
+        logs, directory = self._logs, self._logs.damaged.directory_of(key)
         disk, path, config = directory.disk, f"{directory.path}/{key}", self._manager.config_for(key.topic)
 
         def is_current() -> bool:
-            return logs.conditions.get(key) is condition and directory.online
+            return logs.damaged.conditions.get(key) is condition and directory.online
 
         evidence = with_own_evidence(condition.evidence, disk, path, disk.list_dir(path), None)
         attempt = UnopenedRepair(disk, path, evidence, condition.scanned_from)
@@ -389,7 +389,7 @@ class LogRepair:
             for request in opening.to_scan:
                 scans[request] = yield from in_thread(partial(scan_segment, request, lambda _: None))
                 attempt.ranges.require_current()
-            logs.adopt_repaired(key, opening.finish(scans.__getitem__).log)
+            logs.damaged.adopt_repaired(key, opening.finish(scans.__getitem__).log)
         except UnsupportedLogError as error:
             condition.reason = getattr(error, "reason", str(error))
             if opening.to_scan and opening.to_scan[0].base_offset < condition.scanned_from:

@@ -375,7 +375,7 @@ def assert_startup_changes_no_segment(data: Path) -> None:
     with started(data) as manager:
         for folder in data.glob("*-0"):
             bodies = segment_files(folder)
-            reasons = manager.registry.unopened.get((folder.name.removesuffix("-0"), 0), "")
+            reasons = manager.registry.damaged.unopened.get((folder.name.removesuffix("-0"), 0), "")
             batches = [(name, *each) for name, body in bodies.items() for each in iter_batches(body)]
             if all(crc_matches(bodies[name], position, header) for name, position, header in batches):
                 log = manager.registry.get(folder.name.removesuffix("-0"), 0)

@@ -102,13 +102,13 @@ def test_a_log_stays_in_the_checkpoint_while_a_repair_closes_and_opens_it(name, 
     logs = Logs()
     logs.write(name)
     registry, key, log = logs.manager.registry, TopicPartition("t", 0), logs.logs[0]
-    registry.close_as_damaged(key, "damaged")
+    registry.damaged.close_as_damaged(key, "damaged")
     logs.checkpoints.unopened_marks[key] = 7
     logs.write(name)
     assert logs.stored(name).get(0) == offset
     opened = registry.open_in(log.directory, key, log.path, log.config, log_start_offset=2)
     opened.flush()
-    registry.adopt_repaired(key, opened)
+    registry.damaged.adopt_repaired(key, opened)
     logs.write(name)
     assert logs.stored(name).get(0) == offset
 

@@ -132,7 +132,7 @@ def test_a_running_brokers_checkpoint_still_vouches_for_its_last_batch() -> None
     machine.disk.open(path).truncate(3 * SIZE - 1)
     machine.disk.crash(random.Random(0), keep_all=True)
     machine.start()
-    assert list(machine.manager.registry.unopened) == [("t", 0)], "damage was taken for a torn end"
+    assert list(machine.manager.registry.damaged.unopened) == [("t", 0)], "damage was taken for a torn end"
     assert machine.disk.size(path) == 3 * SIZE - 1
 
 
