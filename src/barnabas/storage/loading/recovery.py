@@ -1,9 +1,10 @@
 """Opens one log, and recovers it after a crash.
 
-`trust.py` picks the segments that need a scan: those from the recovery point on after a crash, and those from
-the first doubt on. The scan (`segment_check.py`) verifies checksums and offset order, and rebuilds indexes,
-leader epochs and producer state. `verdict.py` then judges the log. A torn end is quarantined; a damaged log
-does not open, and none of its records is touched.
+`directory_survey.py` sorts the files and gathers the evidence. `trust.py` picks the segments that need a
+scan: those from the recovery point on after a crash, and those from the first doubt on. The scan
+(`segment_check.py`) verifies checksums and offset order, and rebuilds indexes, leader epochs and producer
+state. `verdict.py` then judges the log. A torn end is quarantined; a damaged log does not open, and none of
+its records is touched.
 
 `prepare` lists the segments to scan and `finish` applies the results, so that startup can scan many logs in
 parallel in between (`scans.py`).
@@ -20,7 +21,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import NamedTuple
 
-from barnabas.base.errors import ApiError
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
 from barnabas.storage import log_notes
 from barnabas.storage.batch_scan import BatchHead, read_heads
@@ -28,14 +29,13 @@ from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, Chec
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.durability import Durability
 from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.loading.directory_survey import DirectorySurvey, starts_with_gap, survey_directory
 from barnabas.storage.loading.evidence import (
-    lost_segments,
     mark_suspect,
     unsynced_snapshots,
-    with_own_evidence,
 )
 from barnabas.storage.loading.gone_segments import disbelieve_notes
-from barnabas.storage.loading.missing_start import sort_early_segments, still_missing, stored_range
+from barnabas.storage.loading.missing_start import sort_early_segments, still_missing
 from barnabas.storage.loading.segment_check import (
     ScanRequest,
     SegmentScan,
@@ -53,20 +53,17 @@ from barnabas.storage.log_damage import HOLE
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.old_formats import begins_with_old, confirmed_start, remove_deleted
-from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
     TornPartitionMetadataError,
     read_topic_id,
 )
-from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.replay import rebuild_producers
 from barnabas.storage.producer_state.states import ProducerStates
 from barnabas.storage.quarantine import quarantine
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
-    SEGMENT_SUFFIXES,
     TIME_INDEX_SUFFIX,
     LogSegment,
 )
@@ -76,8 +73,6 @@ from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import (
     OFFSET_DIGITS,
-    finish_swaps,
-    is_left_by_restore,
     is_offset,
 )
 
@@ -177,13 +172,11 @@ class OpeningLog:
         self.has_lowered_start = self.has_unwanted_segments = False
         self._missing_start = range(0)
         self._names = names
-        self._listed: Sequence[str] = ()  # before swaps and deletions were finished
+        self._survey: DirectorySurvey
         self._fresh = False
         self._segments = Segments()
         self._unflushed: list[LogSegment] = []
         self._is_rebuilt = False  # synced segments are scanned too
-        self._orphans: list[str] = []
-        self._lost_segments: list[int] = []
         self._later_snapshots: set[int] = set()  # hidden from the scan, and kept if the log is damaged
         self._trust: Trust
         self._unapplied: tuple[LogSegment, SegmentScan] | None = None
@@ -210,30 +203,23 @@ class OpeningLog:
             self._fresh = listed is None
             if listed is None:
                 self._disk.make_dir(self.path)
-            listed = self._listed = listed or []
-            names = finish_swaps(self._disk, self.path, listed, self._discard)
+            survey = self._survey = survey_directory(
+                self._disk, self.path, listed or [], self.evidence,
+                expected_topic_id=self._expected_topic_id, last_run=self._last_run,
+            )  # fmt: skip
+            self._clean_up()
+            names = survey.files.names
             if self.evidence.log_start:
                 names = self._remove_deleted_old_messages(names)
-            present = set(names)
-            self._producers.found_snapshots(snapshots.offsets_in(names))
-            self._find_segments(names, present)
-            if self._orphans:
-                self._lost_segments = lost_segments(self._disk, self.path, listed)
-            if PARTITION_METADATA_FILE in present:
-                self._read_topic_id()
-            self.evidence = with_own_evidence(self.evidence, self._disk, self.path, listed, self._last_run)
-            if self._expected_topic_id and self.stored_topic_id not in (None, self._expected_topic_id):
-                self.evidence = Evidence(scan_from=self.evidence.scan_from, compacted=True)
-            elif self._expected_topic_id and self.stored_topic_id is None and self._segments.size:
-                # The id is synced before any record, so this may be another log.
-                is_reached = self.evidence.log_start <= (self.evidence.known_end or 0)
-                self.evidence = replace(self.evidence, log_start=self.evidence.log_start * is_reached)
+            self._producers.found_snapshots(survey.files.snapshots)
+            self._add_segments()
+            self._accept_topic_id()
+            self.evidence, self._missing_start = survey.evidence, survey.missing_start
             if self.evidence.has_outdated_notes:
                 with suppress(OSError):  # startup must not need the space
                     disbelieve_notes(self._disk, self.path, {s.base_offset: s.size for s in self._segments})
-            self._missing_start = stored_range(self._disk, self.path, names, self._segments.base_offsets)
             self._sort_early_segments()
-            self._choose_scans(present)
+            self._choose_scans(set(names))
 
     def finish(self, scan: Scan) -> OpenResult:
         """Judge the log, rebuild its state from the scans, quarantine a torn end, and return it.
@@ -252,8 +238,10 @@ class OpeningLog:
                 self._mark_suspect()
             first = self._segments.first.base_offset if len(self._segments) else None
             epochs_start = entries[0].start_offset if entries else None
-            has_gap = self._is_gap(max(evidence.deleted_to, first or 0), epochs_start or 0)
-            files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start, has_gap)
+            has_gap = starts_with_gap(
+                self._disk, self.path, self._segments.base_offsets, evidence, epochs_start
+            )
+            files = LogFiles(first, self._ends(scan), self._survey.lost_segments, epochs_start, has_gap)
             verdict = judge(files, evidence)
             if verdict.state is State.DAMAGED:
                 self._mark_suspect()
@@ -262,7 +250,7 @@ class OpeningLog:
                 raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
             start, end = self._carry_out(verdict)
             self._write_unsynced_again(end)
-            self._trust.warn_of_gone(self._segments, self._listed, start)
+            self._trust.warn_of_gone(self._segments, self._survey.listed, start)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
             self.problem = verdict.problem
             self._store_missing_start(verdict)
@@ -310,10 +298,18 @@ class OpeningLog:
                 repair_advice(self._directory.path),
             ) from error
 
-    def _discard(self, path: str) -> None:
-        self._deletions.add(path, self._factory.clock.monotonic_ms())
+    def _clean_up(self) -> None:
+        """Finish the interrupted deletions and swaps, and delete the leftovers."""
+        swaps = self._survey.swaps
+        if swaps.corrupt is not None:
+            raise ApiError(ErrorCode.CORRUPT_MESSAGE, swaps.corrupt[1])
+        for name in swaps.deleted:
+            self._deletions.add(f"{self.path}/{name}", self._factory.clock.monotonic_ms())
+        swaps.finish(self._disk)
+        for name in self._survey.files.leftovers:
+            self._disk.unlink(f"{self.path}/{name}")
 
-    def _remove_deleted_old_messages(self, names: list[str]) -> list[str]:
+    def _remove_deleted_old_messages(self, names: Sequence[str]) -> Sequence[str]:
         """Make the segments before the log start offset readable, and return the listing after that."""
         disk, has_reason = self._disk, self.has_met_old_format or log_notes.SUSPECT_FILE in names
         stems = filter(is_offset, (name.removesuffix(LOG_SUFFIX) for name in names))
@@ -370,15 +366,15 @@ class OpeningLog:
         """Whether the log has or had records. Valid after `prepare`."""
         return any(segment.size or segment.base_offset for segment in self._segments)
 
-    def _read_topic_id(self) -> None:
-        """Read the topic id. A torn file is tolerated for an empty log, which writes it unsynced."""
-        try:
-            self.stored_topic_id = read_topic_id(self._disk, self.path)
-        except TornPartitionMetadataError as error:
-            if self._segments.size:
-                raise
-            level = logging.WARNING if self.has_offsets else logging.INFO
-            log.log(level, "%s; the log is empty, so it is rewritten", error)
+    def _accept_topic_id(self) -> None:
+        """Set `stored_topic_id`. A torn file is tolerated for an empty log, which writes it unsynced."""
+        self.stored_topic_id, error = self._survey.topic_id, self._survey.topic_id_error
+        if error is None:
+            return
+        if self._segments.size or not isinstance(error, TornPartitionMetadataError):
+            raise error
+        level = logging.WARNING if self.has_offsets else logging.INFO
+        log.log(level, "%s; the log is empty, so it is rewritten", error)
 
     def _load_epochs(self, names: set[str]) -> bool:
         """Read the leader epochs. Return False if they are corrupt and must be rebuilt from the batches."""
@@ -391,26 +387,9 @@ class OpeningLog:
             return False
         return True
 
-    def _find_segments(self, names: Sequence[str], present: set[str]) -> None:
-        """Register the segments and orphaned indexes; delete the leftovers of a tiered storage restore."""
-        for name in names:
-            stem, dot, suffix = name.partition(".")
-            suffix = dot + suffix
-            if (
-                suffix == snapshots.BATCHES_SUFFIX
-                and is_offset(stem)
-                and stem + snapshots.SUFFIX not in present
-            ):
-                self._disk.unlink(f"{self.path}/{name}")  # Apache Kafka deletes only the snapshot
-            elif is_left_by_restore(name):
-                self._disk.unlink(f"{self.path}/{name}")
-            if suffix not in SEGMENT_SUFFIXES or not is_offset(stem):
-                continue
-            if suffix != LOG_SUFFIX:
-                if stem + LOG_SUFFIX not in present:
-                    self._orphans.append(name)
-                continue
-            self._segments.add(self._factory.existing(int(stem), self._config))
+    def _add_segments(self) -> None:
+        for base_offset in self._survey.files.bases:
+            self._segments.add(self._factory.existing(base_offset, self._config))
             if len(self._segments) > 1:
                 # The listing is sorted, so the previous segment is not the last.
                 self._segments.before_active.mark_sealed()
@@ -436,7 +415,7 @@ class OpeningLog:
 
     def _choose_scans(self, names: set[str]) -> None:
         evidence, segments = self.evidence, list(self._segments)
-        self._trust = Trust(self._disk, self.path, names, self._lost_segments)
+        self._trust = Trust(self._disk, self.path, names, self._survey.lost_segments)
         synced = len(segments)
         if segments and not evidence.clean:
             synced -= len(self._segments.from_floor(evidence.scan_from))
@@ -462,22 +441,6 @@ class OpeningLog:
             if not segment.size and not {stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX} <= names:
                 segment.reset_indexes()
                 segment.write_indexes(even_if_empty=True)
-
-    def _is_gap(self, start: int, end: int) -> bool:
-        """Whether the batch headers explain why no leader epoch covers [start, end). Raises OSError.
-
-        The log skips those offsets, or begins with a batch that has no epoch. Apache Kafka's cleaner writes
-        such batches for messages of formats 0 and 1.
-        """
-        if start >= end:
-            return False
-        with suppress(ApiError):
-            for segment in self._segments.from_floor(start):
-                if segment.base_offset >= end:
-                    return True
-                for head in _heads_from(segment, start):
-                    return head.base_offset >= end or head.leader_epoch == -1
-        return False
 
     def _next_base(self, segment: LogSegment) -> int | None:
         higher = self._segments.higher(segment.base_offset)
@@ -542,7 +505,7 @@ class OpeningLog:
         self._apply_scan()
         if verdict.warning:
             log.warning("%s: %s", self.name, verdict.warning)
-        for name in self._orphans:
+        for name in self._survey.files.orphans:
             level = logging.INFO if self._was_being_deleted(name[:OFFSET_DIGITS]) else logging.WARNING
             log.log(level, "%s: %s belongs to no segment and is deleted", self.name, name)
             self._disk.unlink(f"{self.path}/{name}")
@@ -551,7 +514,11 @@ class OpeningLog:
             reason, level = f"{verdict.reason}: the log ends at offset {end}", logging.WARNING
             if self._is_followed(last, verdict.last.valid_bytes):
                 reason += ", although intact batches follow"
-            elif self.evidence.is_unacknowledged(end) and not self._is_rebuilt and not self._lost_segments:
+            elif (
+                self.evidence.is_unacknowledged(end)
+                and not self._is_rebuilt
+                and not self._survey.lost_segments
+            ):
                 reason, level = f"an unfinished write left {reason}", logging.INFO
                 reason += "; if the last run synced before it acknowledged, no acknowledged record is lost"
             self._cut(last, verdict.last.valid_bytes, reason, level)
@@ -602,8 +569,8 @@ class OpeningLog:
 
     def _was_being_deleted(self, stem: str) -> bool:
         """Whether a crash interrupted the deletion of the segment whose indexes have this name."""
-        is_renamed = stem + LOG_SUFFIX + DELETED_SUFFIX in self._listed
-        return is_renamed and not self.evidence.clean and int(stem) not in self._lost_segments
+        is_renamed = stem + LOG_SUFFIX + DELETED_SUFFIX in self._survey.listed
+        return is_renamed and not self.evidence.clean and int(stem) not in self._survey.lost_segments
 
     def _restore_first_epochs(self, start: int) -> None:
         """Put back the epochs from `start` on, if a DeleteRecords removed them and a crash undid it."""
@@ -631,7 +598,7 @@ class OpeningLog:
             missing = stored  # until the checkpoint has the lower start, the next startup must decide alike
         else:
             missing = still_missing(self._disk, self.path, bases, stored, self.evidence.deleted_to)
-        if not missing and log_notes.MISSING_START_FILE not in self._listed:
+        if not missing and log_notes.MISSING_START_FILE not in self._survey.listed:
             self._missing_start = range(0)
             return
         if not missing or missing != log_notes.read_missing_start(self._disk, self.path):
