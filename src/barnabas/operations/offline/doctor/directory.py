@@ -281,13 +281,18 @@ def compare_checkpoints(
             log = logs.get(key)
             if log is None:
                 _missing_log(report, path, key, offset, cluster)
-            elif log.readable and not live and (wrong := _mismatch(report, name, key, log)):
+            elif (
+                log.readable
+                and not log.is_other_topic
+                and not live
+                and (wrong := _mismatch(report, name, key, log))
+            ):
                 report.findings.append(derived("checkpoint", path, wrong))
     points = report.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
     if report.clean and not live and points is not None:
         path = f"{report.path}/{checkpoint_file.RECOVERY_POINT_FILE}"
         for key, log in logs.items():
-            if key not in points and log.batches and key.topic != METADATA_TOPIC:
+            if key not in points and log.batches and not log.is_other_topic and key.topic != METADATA_TOPIC:
                 report.findings.append(derived("checkpoint", path, f"has no entry for {key}"))
 
 

@@ -8,6 +8,7 @@ from typing import Any
 from barnabas.storage.batch_repair import Patch
 from barnabas.storage.loading.verdict import Evidence, Verdict
 from barnabas.storage.repair.survey import LOG_START, NO_END
+from barnabas.storage.swap_files import NO_SWAPS, PendingSwaps
 
 FINDINGS_PER_PARTITION_MAX = 10_000
 """Bounds the memory used when a disk returns garbage."""
@@ -176,6 +177,8 @@ class PartitionReport:
         more_findings: the number of findings dropped because of the limit.
         epochs: (leader epoch, first offset) as the batches have them.
         evidence, verdict: as startup would have them if it read everything; None for a running broker.
+        swaps: the findings describe the files as they will be once these are finished.
+        is_other_topic: it is not the log that the checkpoints describe.
         readable: False after an I/O error, in which case the offsets are unknown.
         has_remote_tier: the named store has its manifest. A higher log start would hide records there.
         tier_doubt: for a tiered log whose manifest was not found, what the operator should do.
@@ -195,6 +198,8 @@ class PartitionReport:
     cut_loss: Loss = NO_LOSS
     epochs: list[tuple[int, int]] = field(default_factory=list)
     topic_id: bytes | None = None
+    is_other_topic: bool = False
+    swaps: PendingSwaps = NO_SWAPS
     readable: bool = True
     evidence: Evidence | None = None
     verdict: Verdict | None = None

@@ -1,5 +1,8 @@
 """Checks every file of a partition directory against its batches, the checkpoints and the metadata.
 
+The files and the evidence are those of startup (`directory_survey.py`), so an interrupted compaction is read
+as if it were finished.
+
 The batches are read once. Indexes, producers and leader epochs are compared during that pass, so memory is
 bounded by the index files of one segment and the producers of one partition.
 """
@@ -7,7 +10,8 @@ bounded by the index files of one segment and the producers of one partition.
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from functools import partial
 
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.base.uuids import uuid_text
@@ -44,9 +48,15 @@ from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
 from barnabas.storage.loading.directory_check import differs_in_one
-from barnabas.storage.loading.evidence import lost_segments, unsynced_snapshots, with_own_evidence
+from barnabas.storage.loading.directory_survey import (
+    DirectorySurvey,
+    PartitionFiles,
+    starts_with_gap,
+    survey_directory,
+)
+from barnabas.storage.loading.evidence import unsynced_snapshots
 from barnabas.storage.loading.gone_segments import gone_segments, gone_text
-from barnabas.storage.loading.missing_start import sort_early_segments, still_missing, stored_range
+from barnabas.storage.loading.missing_start import sort_early_segments, still_missing
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import (
     Evidence,
@@ -60,9 +70,7 @@ from barnabas.storage.loading.verdict import (
 from barnabas.storage.old_formats import OLD_FORMAT, confirmed_start
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
-    PartitionMetadataError,
     TornPartitionMetadataError,
-    read_topic_id,
 )
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.quarantined import batches_only_in, old_log
@@ -78,8 +86,10 @@ from barnabas.storage.segment import (
     TRANSACTION_INDEX_SUFFIX,
     file_stem,
 )
-from barnabas.storage.segment_files import DELETED_SUFFIX
-from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX, is_left_by_restore, is_offset
+from barnabas.storage.swap_files import (
+    LEFT_BY_SWAPS,
+    is_left_by_restore,
+)
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.storage.verifier import Flaw, epoch_at
 from barnabas.system.disk import Disk
@@ -143,20 +153,24 @@ class PartitionToExamine:
         return TopicPartition(self.topic, self.partition)
 
 
-@dataclass(slots=True, kw_only=True)
-class _Files:
-    bases: list[int] = field(default_factory=list)
-    snapshots: list[int] = field(default_factory=list)
-    names: set[str] = field(default_factory=set)
-
-
 def examine_partition(disk: Disk, target: PartitionToExamine) -> PartitionReport:
     """Check all files of a partition. Raises OSError if one cannot be read."""
-    report = PartitionReport(path=target.path, name=target.name)
-    files = _classify_files(disk, target, report)
-    _Examination(disk, target, report, files).run()
-    _check_topic_id(disk, target, report, files)
-    _check_quarantine(disk, target, report, files)
+    survey = _survey(disk, target)
+    report = PartitionReport(
+        path=target.path, name=target.name, topic_id=survey.topic_id, is_other_topic=survey.is_other_topic,
+        swaps=survey.swaps,
+    )  # fmt: skip
+    if survey.is_other_topic:
+        target = replace(
+            target, clean=False, compacted=True, recovery_point=None, log_start_offset=0, unsynced_from=0,
+            listed_segments=(),
+        )  # fmt: skip
+    disk = survey.swaps.preview(disk)
+    _report_files(target, report, survey)
+    _report_swaps(target, report, survey)
+    _Examination(disk, target, report, survey).run()
+    _check_topic_id(disk, target, report, survey)
+    _check_quarantine(disk, target, report, survey.files)
     if target.topic == METADATA_TOPIC:
         # The first flush of an epoch makes its quorum-state durable.
         synced_to = EVERYTHING if target.unsynced_from is None else metadata_known_end(disk, target.path)
@@ -165,55 +179,77 @@ def examine_partition(disk: Disk, target: PartitionToExamine) -> PartitionReport
     return report
 
 
-def _classify_files(  # noqa: PLR0912 - one branch for each kind of file
-    disk: Disk, target: PartitionToExamine, report: PartitionReport
-) -> _Files:
-    files = _Files()
-    names = disk.list_dir(target.path)
-    files.names = set(names)
-    left = 0
-    for name in names:
+def _survey(disk: Disk, target: PartitionToExamine) -> DirectorySurvey:
+    survey_for = partial(
+        survey_directory, disk, target.path, disk.list_dir(target.path), target.evidence,
+        last_run=target.last_run, is_live=target.live,
+    )  # fmt: skip
+    survey = survey_for(expected_topic_id=None if target.topic == METADATA_TOPIC else target.topic_id)
+    if survey.is_other_topic and _is_corrupt_id(survey.topic_id, target.topic_id):
+        return survey_for(expected_topic_id=survey.topic_id)  # a repair writes the right id
+    return survey
+
+
+def _is_corrupt_id(stored: bytes | None, expected: bytes | None) -> bool:
+    return (
+        stored is not None and expected is not None and differs_in_one(uuid_text(stored), uuid_text(expected))
+    )
+
+
+def _report_files(target: PartitionToExamine, report: PartitionReport, survey: DirectorySurvey) -> None:
+    """Report the files that are no part of the log."""
+    for name in survey.files.orphans:
+        report.add(_leftover(target, name, "belongs to no segment"))
+    for name in filter(is_left_by_restore, survey.files.leftovers):
+        report.add(_leftover(target, name, "is left from an interrupted write; startup deletes it"))
+    for name in survey.files.others:
         stem, dot, ending = name.partition(".")
-        suffix = dot + ending
-        if suffix == LOG_SUFFIX and is_offset(stem):
-            files.bases.append(int(stem))
-        elif suffix == snapshots.SUFFIX and is_offset(stem):
-            files.snapshots.append(int(stem))
-        elif suffix in SEGMENT_SUFFIXES and is_offset(stem):
-            if stem + LOG_SUFFIX not in files.names:
-                report.add(_leftover(target, name, "belongs to no segment"))
-        elif name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX) or (
-            target.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name)
-        ):
+        is_expected = (
+            name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX, *_NOTES)
+            or name.endswith((*LEFT_BY_SWAPS, quarantine.SUFFIX))
+            or (target.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name))
+        )
+        if is_expected:
             continue
-        elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
-            left += 1
-        elif name.endswith(quarantine.SUFFIX) or name in _NOTES:
-            continue
-        elif name in (REBUILD_MARKER, log_notes.SUSPECT_FILE):
+        if name in (REBUILD_MARKER, log_notes.SUSPECT_FILE):
             cause = "the broker found damage, or a repair was interrupted, so derived files may be wrong"
             report.add(derived("leftover", f"{target.path}/{name}", cause))
-        elif is_left_by_restore(name):
-            report.add(_leftover(target, name, "is left from an interrupted write; startup deletes it"))
-        elif suffix in SEGMENT_SUFFIXES:
+        elif dot + ending in SEGMENT_SUFFIXES:
             cause = "is named like a segment, but without 20 digits: Apache Kafka cannot load this log"
             report.add(at_startup("unknown-name", f"{target.path}/{name}", cause, Fix.SET_ASIDE))
         else:
             report.add(_leftover(target, name, "is not a partition file; brokers ignore it"))
-    if left:
-        cause = f"{left} files are left over from deletion or compaction; startup cleans them up"
+
+
+def _report_swaps(target: PartitionToExamine, report: PartitionReport, survey: DirectorySurvey) -> None:
+    """Report the interrupted deletions and compactions."""
+    if survey.swaps.corrupt is not None:
+        name, error = survey.swaps.corrupt
+        cause = (
+            f"startup cannot finish this compaction: {error}; move the file away if the segments that it "
+            "replaces are still there"
+        )
+        report.add(damage("log", f"{target.path}/{name}", cause))
+        return
+    left = [name for name in survey.listed if name.endswith(LEFT_BY_SWAPS)]
+    if count := sum(not _METADATA_FILES.fullmatch(name) for name in left):
+        cause = f"{count} files are left over from deletion or compaction; startup cleans them up"
         report.add(note("leftover", target.path, cause))
-    files.bases.sort()
-    return files
+    for final, name in survey.swaps.renamed.items():
+        if target.clean and final not in survey.listed:
+            cause = "has a temporary name, although the broker shut down cleanly"
+            report.add(derived("leftover", f"{target.path}/{name}", cause))
 
 
 def _leftover(target: PartitionToExamine, name: str, cause: str) -> Finding:
     return note("leftover", f"{target.path}/{name}", cause)
 
 
-def _check_quarantine(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
+def _check_quarantine(
+    disk: Disk, target: PartitionToExamine, report: PartitionReport, files: PartitionFiles
+) -> None:
     """Count the records that exist only in quarantine files, and see whether they continue the log."""
-    names = [name for name in sorted(files.names) if name.endswith(quarantine.SUFFIX)]
+    names = [name for name in files.others if name.endswith(quarantine.SUFFIX)]
     segments, lacking = segments_in(disk, target.path), {}
     for path in quarantined_segments(disk, target.path) if names else ():
         lacking[path] = sum(one.records_count for one in batches_only_in(disk, path, segments))
@@ -229,12 +265,12 @@ def _check_quarantine(disk: Disk, target: PartitionToExamine, report: PartitionR
         report.add(replace(found, severity=Severity.DAMAGE, fix=Fix.REBUILD) if is_copy else found)
 
 
-def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
+def _check_topic_id(
+    disk: Disk, target: PartitionToExamine, report: PartitionReport, survey: DirectorySurvey
+) -> None:
     path = f"{target.path}/{PARTITION_METADATA_FILE}"
     wrong = None
-    try:
-        report.topic_id = read_topic_id(disk, target.path)
-    except PartitionMetadataError as error:
+    if (error := survey.topic_id_error) is not None:
         wrong = str(error)
         if isinstance(error, TornPartitionMetadataError) and not report.size_bytes + report.log_end_offset:
             cause = "names no topic id; the log is empty, so the broker rewrites it"
@@ -243,13 +279,14 @@ def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionRep
     if wrong is None and report.topic_id is not None and not _is_as_written(disk, path, report.topic_id):
         wrong = "has an invalid format: Apache Kafka would not load the log"
     if wrong is None and report.topic_id is None and target.topic != METADATA_TOPIC:
-        wrong = "is empty" if PARTITION_METADATA_FILE in files.names else "is missing"
+        wrong = "is empty" if PARTITION_METADATA_FILE in survey.listed else "is missing"
         if not report.batches:
             return  # it is written before the first record
     known = target.topic_id
     if known is not None and report.topic_id is not None and report.topic_id != known:
         wrong = "has a different topic id than the metadata"
-        if not differs_in_one(stored := uuid_text(report.topic_id), uuid_text(known)):
+        if not _is_corrupt_id(report.topic_id, known):
+            stored = uuid_text(report.topic_id)
             wrong, known = f"has the id {stored} of another topic or cluster; move the directory away", None
     if wrong is not None:
         fix = Fix.REBUILD if known is not None else Fix.NONE
@@ -265,12 +302,13 @@ class _Examination:
     """Checks a partition's segments, indexes, producer snapshots and leader epochs in one pass."""
 
     def __init__(
-        self, disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files
+        self, disk: Disk, target: PartitionToExamine, report: PartitionReport, survey: DirectorySurvey
     ) -> None:
         self._disk = disk
         self._target = target
         self._report = report
-        self._files = files
+        self._survey = survey
+        files = self._files = survey.files
         self._next_offset = files.bases[0] if files.bases else 0
         self._producers = ProducerTracker(
             disk,
@@ -288,8 +326,7 @@ class _Examination:
         self._epoch_ends: dict[int, int] = {}
         self._decode = decoder_for(target.topic)
         self._first_corruption: Finding | None = None
-        names = sorted(files.names)
-        self._evidence = with_own_evidence(target.evidence, disk, target.path, names, target.last_run)
+        self._evidence = survey.evidence
         is_recovered = not target.live and not self._evidence.clean
         self._rebuilt_from = target.unsynced_from if is_recovered else None
         self._unsynced_snapshots: set[int] = set()
@@ -298,14 +335,18 @@ class _Examination:
                 files.snapshots, set(files.bases), self._rebuilt_from
             )
         self._findings = log_notes.read_findings(disk, target.path)
-        self._lost_segments = [] if target.live else lost_segments(disk, target.path, names)
-        self._lost_segments += sorted(set(target.listed_segments).difference(files.bases))
+        self._lost_segments = [
+            *survey.lost_segments,
+            *sorted(set(target.listed_segments).difference(files.bases)),
+        ]
         sizes = (
             {} if target.live else {n: disk.size(file_stem(target.path, n) + LOG_SUFFIX) for n in files.bases}
         )
         notes = [] if self._evidence.has_outdated_notes else log_notes.read_segments(disk, target.path)
-        self._gone = gone_segments(notes, sizes, files.names)
-        self._markers = LostMarkers(disk, target.path, names, self._producers, is_clean=self._evidence.clean)
+        self._gone = gone_segments(notes, sizes, set(survey.listed))
+        self._markers = LostMarkers(
+            disk, target.path, files.names, self._producers, is_clean=self._evidence.clean
+        )
         self._markers.uploaded_end, self._markers.uploaded_aborts = target.uploads
         self._hidden_by_cut = self._hole_end = 0
         self._ends: list[SegmentEnd] = []
@@ -372,12 +413,11 @@ class _Examination:
             return  # the active segment's indexes are written when it rolls
         indexes.finish(is_closed=(is_closed := is_finished or limit is not None))
         is_scanned = self._rebuilt_from is not None and (limit is None or limit > self._rebuilt_from)
+        # Startup rebuilds the indexes that an interrupted swap has lost.
+        is_swapping = not target.clean and f"{base:020d}{LOG_SUFFIX}" in self._survey.swaps.renamed
         for found in index_findings(self._disk, index_paths, indexes):
             # Not even a shutdown syncs the names of an empty log's files.
             is_new = not size and not base and not self._disk.exists(found.file)
-            is_swapping = not target.clean and self._disk.exists(
-                found.file + SWAP_SUFFIX
-            )  # startup ends that
             self._add_derived([found], is_unsynced=is_scanned or is_new or is_swapping)
         of_aborts = abort_findings(
             self._disk, stem + TRANSACTION_INDEX_SUFFIX, self._aborts.end_segment(),
@@ -423,7 +463,7 @@ class _Examination:
     def _check_start(self) -> None:
         """Report the stored range of missing offsets, and the segments before the log start offset."""
         disk, path, bases, evidence = self._disk, self._target.path, self._files.bases, self._evidence
-        stored = stored_range(disk, path, sorted(self._files.names), bases)
+        stored = self._survey.missing_start
         start, unwanted = sort_early_segments(disk, path, bases, stored, evidence)
         for base in unwanted:
             cause = f"was put before the log start offset {start}, and startup quarantines it"
@@ -555,7 +595,8 @@ class _Examination:
         """Get startup's verdict, and add the losses at either end of the log, which no batch shows."""
         target, report, evidence = self._target, self._report, self._evidence
         first = self._files.bases[0] if self._files.bases else None
-        files = LogFiles(first, self._ends, self._lost_segments, epochs_start)
+        is_gap = starts_with_gap(self._disk, target.path, self._files.bases, evidence, epochs_start)
+        files = LogFiles(first, self._ends, self._lost_segments, epochs_start, is_gap)
         report.evidence, report.verdict = evidence, judge(files, evidence)
         if report.verdict.state is State.DAMAGED:  # the marker adds nothing to the damage itself
             report.findings = [

@@ -239,7 +239,7 @@ class _Repair:
         for target, report in found.partitions if found.cluster.image is None else ():
             if target.topic != METADATA_TOPIC:
                 continue
-            if plan := plan_repair(disk, target, report, self.mode, scope=self.scope):
+            if plan := plan_repair(report.swaps.preview(disk), target, report, self.mode, scope=self.scope):
                 (root,) = (one for one in found.roots if one.path == os.path.dirname(target.path))
                 with changing(root.path, self.backup_to, done) as backup:
                     _back_up(disk, root, [plan], (), backup)
@@ -302,7 +302,8 @@ class _Repair:
                 self.found.partitions.append(examine_stand_in(self.found, target, missing[target.path]))
 
     def _plan(self, partition: Partition, staged: Staged, *, is_missing: bool) -> Plan | None:
-        (target, report), disk, scope = partition, self.disk, self.scope
+        (target, report), scope = partition, self.scope
+        disk = report.swaps.preview(self.disk)
         mode = "drop-batches" if target.path == self.restored else self.mode
         copy, is_older = self.copies.get(target.path), target.path in self.older
         may_split = partial(may_skip, partition, "drop-batches" if is_older else mode, scope)
@@ -335,7 +336,9 @@ class _Repair:
         for target, report in mine:
             plan = needed.get(target.path)
             if plan is None and _needs_full_recovery(target, report):
-                plan = plan_repair(disk, target, report, "lossless", recover=True, is_older=False)
+                plan = plan_repair(
+                    report.swaps.preview(disk), target, report, "lossless", recover=True, is_older=False
+                )
             plans += filter(None, [plan])
         points = _recovery_points(root, mine)
         _back_up(disk, root, plans, of_root, backup)
@@ -491,6 +494,7 @@ def _checkpointed_logs(root: RootReport, partitions: Partitions) -> dict[TopicPa
         target.key: report
         for target, report in partitions
         if target.path == f"{root.path}/{target.name}" and target.topic != METADATA_TOPIC
+        if not report.is_other_topic
     }
 
 
@@ -507,6 +511,7 @@ def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> Non
     for name in disk.list_dir(target.path):
         if name.endswith(TEMPORARY_SUFFIX) and name != REBUILD_MARKER:
             disk.unlink(f"{target.path}/{name}")  # left by an interrupted repair
+    _finish_swaps(disk, plan, backup, done)
     if plan.topic_id is not None:
         write_topic_id(disk, target.path, plan.topic_id)
         done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
@@ -531,6 +536,17 @@ def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> Non
             # The batches have moved. Not earlier: Kafka truncates a corrupt segment that has no index.
             disk.unlink(index)
         done.record(rewrite.path, _rewrite_text(disk, rewrite))
+
+
+def _finish_swaps(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> None:
+    """Give the files the names under which they were examined, and which the plan uses."""
+    path, swaps = plan.target.path, plan.report.swaps
+    for name in swaps.replaced:
+        if name.endswith(LOG_SUFFIX):
+            backup.keep_leaving(f"{path}/{name}")
+    swaps.finish(disk)
+    if swaps.renamed:
+        done.record(path, "an interrupted compaction finished")
 
 
 def _evidence_after(plan: Plan, point: int | None, log_start: int) -> Evidence:
@@ -633,6 +649,11 @@ def _write_checkpoints(
     """Rewrite the checkpoints to fit the logs, but keep the entries that show a loss."""
     logs = _checkpointed_logs(root, found.partitions)
     lost = {parse_name(os.path.basename(one.file)) for one in root.findings if one.kind == "missing-log"}
+    displaced = {  # by another topic's log
+        target.key
+        for target, report in found.partitions
+        if report.is_other_topic and target.path == f"{root.path}/{target.name}"
+    }
     for name in OFFSET_FILES:
         path = f"{root.path}/{name}"
         known = root.offsets.get(name)
@@ -642,7 +663,10 @@ def _write_checkpoints(
         offsets = {
             key: offset
             for key, offset in before.items()
-            if key in lost or key in logs or (is_points and found.cluster.image is None and offset > 0)
+            if key in lost
+            or key in displaced
+            or key in logs
+            or (is_points and found.cluster.image is None and offset > 0)
         }
         for key, log in logs.items():
             is_damaged = log.verdict is not None and log.verdict.state is State.DAMAGED
