@@ -8,7 +8,7 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
-from barnabas.storage.log import HOLE
+from barnabas.storage.log_damage import HOLE
 from barnabas.storage.repair.log_repair import LogRepair
 from barnabas.storage.segment_cache import SegmentCache
 from tests.cluster import requests
@@ -201,7 +201,7 @@ def test_it_is_not_rolled_before_the_copy_unless_it_has_expired():
     _, _, log, _ = standalone()
     with pytest.raises(ApiError, match="is missing"):
         log.roll()
-    log.delete_oldest_segments(list(log.segments))
+    log.deleter.delete_oldest_segments(list(log.segments))
     assert log.append([batch()], leader_epoch=0).first_offset == log.segments.first.base_offset == 5
 
 

@@ -1,8 +1,8 @@
 """A partition's log: a sequence of segments, appended to at the end and readable at any offset.
 
 The log owns the offsets and the list of segments. Producer state, leader epochs, the recovery point,
-truncation and segment replacement belong to collaborators. It does not know the leader or the high watermark:
-callers pass the offset at which a read or deletion must stop.
+truncation, closing, and the deletion and replacement of segments belong to collaborators. It does not know
+the leader or the high watermark: callers pass the offset at which a read or deletion must stop.
 
 An append is one positioned write of a new 16-byte prefix and the producer's bytes. The base offset and leader
 epoch are outside the CRC, so the records are neither copied nor checked again (P3). With `flush.messages`,
@@ -16,7 +16,6 @@ import errno
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from types import MappingProxyType
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -37,7 +36,9 @@ from barnabas.storage.incoming_batches import (
     take_batches,
 )
 from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.log_closing import begin_close
 from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_damage import FINDINGS_MAX, HOLE, WHOLE_LOG, LogDamage
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_lookup import SearchProgress, TimestampOffset, find_offset_for_timestamp
 from barnabas.storage.offset_metadata import LogOffsetMetadata
@@ -55,6 +56,7 @@ from barnabas.storage.producer_state.states import (
 from barnabas.storage.read_trace import LogTrace
 from barnabas.storage.remote_tier import RemoteTier
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
+from barnabas.storage.segment_deletion import SegmentDeleter
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
 from barnabas.storage.segment_replacement import SegmentReplacement, SegmentReplacer
 from barnabas.storage.segments import Segments
@@ -64,15 +66,6 @@ from barnabas.system.disk import Buffer, DiskFile, FileReplacements
 from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
-
-WHOLE_LOG = -1, 0
-"""The place of a finding that has none."""
-HOLE = -1
-"""The position of a finding that an empty first segment stands for missing ones."""
-
-_FINDINGS_MAX = 1000
-"""The scrub finds any further ones again."""
-_NO_FINDINGS: Mapping[tuple[int, int], str] = MappingProxyType({})
 
 
 class FlushTaker(Protocol):
@@ -115,40 +108,26 @@ class Log:
         topic_id: 16 bytes, or None for a log without partition.metadata.
         flushes: if None, an append that reaches `flush.messages` syncs before it returns.
         run: if set, each sync and new start is recorded under this number; see `log_notes.write_synced`.
-        damage: one of the findings about its bytes, or None. Its batches are then verified when read.
-        findings: what is or may be corrupt, by (segment's base offset, position); see WHOLE_LOG and HOLE.
+        damage: None until the log has any; see `damage_record`.
         on_damage: called when a finding is added; see `report_damage`.
-        repairs: rises with each repair, after which what failed on the log may try again.
         moves: rises whenever its files get another path. Work that waited compares this and not the path,
             because a log can move away and back.
-        missing_start: the offsets of first segments that were gone without a deletion, as stored.
-        hole_is_final: no replica has what a HOLE lacks, so followers may copy the gap.
-        lost_offsets: the ranges of which the last repair found no intact batch.
-        hands_over: this replica has handed over, and will again if it is elected. Consumers wait for that.
-        epochs_fit: False once the batches contradict the leader epoch cache. It then judges none of them.
     """
 
     __slots__ = (
         "_synced_file",
-        "_topic_id_stored",
         "before_deletion",
         "cleaning",
         "config",
         "damage",
         "directory",
         "durability",
-        "epochs_fit",
-        "findings",
         "first_unstable_offset",
         "flushes",
-        "hands_over",
-        "hole_is_final",
         "is_idle",
         "leader_epochs",
         "log_end_offset_metadata",
         "log_start_offset",
-        "lost_offsets",
-        "missing_start",
         "moves",
         "on_damage",
         "partition",
@@ -156,7 +135,6 @@ class Log:
         "producers",
         "proven_start",
         "remote",
-        "repairs",
         "replacement",
         "run",
         "segment_factory",
@@ -164,6 +142,7 @@ class Log:
         "topic",
         "topic_id",
         "topic_id_durable",
+        "topic_id_stored",
         "watch",
     )
 
@@ -209,19 +188,13 @@ class Log:
         self.replacement: SegmentReplacement | None = None
         self.before_deletion: Callable[[LogSegment], None] | None = None
         self.topic_id = topic_id
-        self._topic_id_stored = topic_id_stored
+        self.topic_id_stored = topic_id_stored
         self.topic_id_durable = topic_id_durable
         self.flushes: FlushTaker | None = None
         self.run: int | None = None
         self._synced_file: DiskFile | None = None
-        self.damage: str | None = None
-        self.findings: Mapping[tuple[int, int], str] = _NO_FINDINGS
-        self.repairs = 0
         self.moves = 0
-        self.epochs_fit = True
-        self.hole_is_final = self.hands_over = False
-        self.missing_start = range(0)
-        self.lost_offsets: Sequence[range] = ()
+        self.damage: LogDamage | None = None
         self.on_damage: Callable[[Log, bool], None] | None = None
 
     def __repr__(self) -> str:
@@ -267,6 +240,10 @@ class Log:
     def replacer(self) -> SegmentReplacer:
         return SegmentReplacer(self)
 
+    @property
+    def deleter(self) -> SegmentDeleter:
+        return SegmentDeleter(self)
+
     def statistics(self) -> dict[str, int]:
         return {
             "log_start_offset": self.log_start_offset,
@@ -276,10 +253,27 @@ class Log:
             "producers": len(self.producers.producers),
         }
 
+    # Damage ------------------------------------------------------------------------------------
+
+    def damage_record(self) -> LogDamage:
+        """Return `damage`, after creating it if the log had none."""
+        if self.damage is None:
+            self.damage = LogDamage()
+        return self.damage
+
+    @property
+    def corruption(self) -> str | None:
+        return None if self.damage is None else self.damage.corruption
+
+    @property
+    def repair_count(self) -> int:
+        return 0 if self.damage is None else self.damage.repairs
+
     def report_damage(self, reason: str, *, rescan: bool = True, at: tuple[int, int] = WHOLE_LOG) -> None:
         """Record a finding, unless it is known. With `rescan`, it outlasts a restart."""
-        if at not in self.findings and len(self.findings) < _FINDINGS_MAX:
-            self.set_findings({**self.findings, at: reason})
+        findings = self.damage_record().findings
+        if at not in findings and len(findings) < FINDINGS_MAX:
+            self.set_findings({**findings, at: reason})
             if self.on_damage is not None:
                 self.on_damage(self, rescan)
 
@@ -293,7 +287,8 @@ class Log:
 
     def lacks_active_file(self) -> bool:
         """Whether appends are refused because the active segment is removed. Free for a sound log."""
-        return self.damage is not None and self.segments.active.is_removed()
+        damage = self.damage
+        return damage is not None and damage.corruption is not None and self.segments.active.is_removed()
 
     def _require_active_file(self) -> None:
         active = self.segments.active
@@ -301,17 +296,15 @@ class Log:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{active.path(LOG_SUFFIX)} is missing")
 
     def set_findings(self, findings: Mapping[tuple[int, int], str]) -> None:
-        self.findings = findings
-        self.damage = next((reason for at, reason in findings.items() if at[1] != HOLE), None)
+        damage = self.damage_record()
+        damage.findings = findings
+        damage.corruption = next((reason for at, reason in findings.items() if at[1] != HOLE), None)
         self.watch.notify()
 
-    def hole_end(self) -> int:
-        """Return the offset after those that a replica lacks at its start, or 0."""
-        return self.missing_start.stop if any(position == HOLE for _, position in self.findings) else 0
-
     def doubt_epochs(self) -> None:
-        if self.epochs_fit:
-            self.epochs_fit = False
+        damage = self.damage_record()
+        if damage.epochs_fit:
+            damage.epochs_fit = False
             log.warning(
                 "%s: the leader epochs do not fit the batches; check it with barnabas doctor", self.name
             )
@@ -602,7 +595,7 @@ class Log:
     ) -> int:
         """Roll if due, write the batches, and return their position in the active segment."""
         self.directory.check()
-        if self.damage is not None:
+        if self.damage is not None and self.damage.corruption is not None:
             self._require_active_file()
         self.watch.notify()
         self.is_idle = False
@@ -690,21 +683,21 @@ class Log:
         try:
             files.add(f"{path}/{PARTITION_METADATA_FILE}", topic_id_content(self.topic_id))
             if (yield from replace_durably(directory.disk, path, files, is_needed)):
-                self._topic_id_stored = self.topic_id_durable = True
+                self.topic_id_stored = self.topic_id_durable = True
         except OSError as error:
             raise directory.failed(error, f"appending to {self.name}") from error
 
     def _write_topic_id(self) -> None:
         if self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id)
-        self._topic_id_stored = self.topic_id_durable = True
+        self.topic_id_stored = self.topic_id_durable = True
 
     def assign_topic_id(self, topic_id: bytes) -> None:
         """Set the topic id of a log without partition.metadata. It is written before the next append."""
         assert self.topic_id in (None, topic_id), f"{self.name} has another topic id"
         if self.topic_id is None:
             self.topic_id = topic_id
-            self._topic_id_stored = self.topic_id_durable = False
+            self.topic_id_stored = self.topic_id_durable = False
 
     # Rolling -----------------------------------------------------------------------------------
 
@@ -780,7 +773,7 @@ class Log:
         self.directory.check()
         if is_proven:
             self.proven_start = max(self.proven_start, offset)
-        if self.missing_start and offset > self.missing_start.start:
+        if self.damage is not None and (missing := self.damage.missing_start) and offset > missing.start:
             self.give_up_missing(offset)
         if offset > self.log_start_offset:
             assert offset <= self.log_end_offset, f"{self.name} ends before {offset}"
@@ -790,17 +783,18 @@ class Log:
             self.producers.log_start_advanced(offset)
             self.update_first_unstable_offset()
             self.note_offsets()
-        self.delete_segments_before_start()
+        self.deleter.delete_segments_before_start()
 
     def give_up_missing(self, offset: int) -> None:
-        """Take the offsets below this one out of `missing_start`. Raises KAFKA_STORAGE_ERROR."""
-        rest = range(offset, self.missing_start.stop) or range(0)
+        """Take the offsets below this one out of `damage.missing_start`. Raises KAFKA_STORAGE_ERROR."""
+        damage = self.damage_record()
+        rest = range(offset, damage.missing_start.stop) or range(0)
         try:
             log_notes.write_missing_start(self.directory.disk, self.path, rest)
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
                 raise self.directory.failed(error, f"deleting records of {self.name}") from error
-        self.missing_start = rest
+        damage.missing_start = rest
 
     def advance_log_start_after_sync(self, offset: int) -> None:
         """Raise the log start offset once a background flush has synced everything appended so far.
@@ -812,64 +806,6 @@ class Log:
             self.advance_log_start(offset)
         else:
             self.durability.start_after_sync = offset
-
-    def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
-        """Delete the segments that lie wholly before the log start offset, and return how many.
-
-        None is deleted during compaction. A tiered log's first segment does not imply its start offset, so it
-        deletes only once that is checkpointed (`checkpointed_start`). After a crash the offsets would
-        otherwise appear lost.
-        """
-        if self.cleaning is not None:
-            return 0
-        gone, start = [], min(self.log_start_offset, checkpointed_start or self.log_start_offset)
-        for segment in self.segments:
-            higher = self.segments.higher(segment.base_offset)
-            if higher is None or higher.base_offset > start:
-                break
-            gone.append(segment)
-        if gone and self.remote is not None and checkpointed_start is None:
-            self.remote.after_checkpoint(lambda: self.delete_segments_before_start(start))
-            return 0
-        try:
-            for segment in gone:
-                self.delete_segment(segment, with_snapshot=True)
-        except OSError as error:
-            raise self.directory.failed(error, f"deleting segments of {self.name}") from error
-        return len(gone)
-
-    def delete_oldest_segments(self, segments: Sequence[LogSegment]) -> None:
-        """Delete these oldest segments and advance the log start offset. Roll first if the active is one."""
-        if not segments:
-            return
-        self.directory.check()
-        if segments[-1] is self.segments.active:
-            if self.segments.active.needs_write_back():  # expired records need no copy
-                self.advance_log_start(self.log_end_offset)
-            self.roll()
-        higher = self.segments.higher(segments[-1].base_offset)
-        if higher is not None:  # otherwise the active segment is empty and stays
-            self.advance_log_start(higher.base_offset)
-
-    def delete_copied_segment(self) -> None:
-        """Delete the oldest local segment, which the remote tier has. The log start offset stays."""
-        assert self.segments.first.sealed, self.segments.first
-        self.end_cleaning()
-        try:
-            self.delete_segment(self.segments.first, with_snapshot=True)
-        except OSError as error:
-            raise self.directory.failed(error, f"deleting segments of {self.name}") from error
-
-    def delete_segment(self, segment: LogSegment, *, with_snapshot: bool) -> None:
-        """Remove a segment and rename its files for later deletion. The caller handles OSError."""
-        if self.before_deletion is not None:
-            self.before_deletion(segment)
-        self.is_idle = False
-        self.segments.remove(segment.base_offset)
-        self.durability.forget(segment)
-        self.segment_factory.take_away(segment, self.config)
-        if with_snapshot and segment.base_offset in self.producers.snapshot_offsets:
-            self.producers.drop_snapshot(segment.base_offset)
 
     def move_directory(self, path: str) -> None:
         """Rename the partition's directory. Open files and slices stay valid."""
@@ -1029,58 +965,10 @@ class Log:
 
     def close(self) -> None:
         """Flush the log, indexes and a producer snapshot, then close it, so startup needs no recovery."""
-        work = self.begin_close()
+        work = begin_close(self)
         if work is not None:
             self.finish_flush(work, work.try_run())
         self.abandon()
-
-    def begin_close(self, replacements: FileReplacements | None = None) -> FlushWork | None:
-        """Write the final snapshot and indexes for a clean shutdown, and return the syncs left, or None.
-
-        The argument and the result are as for `begin_flush`. Call `abandon` last.
-        """
-        self.directory.check()
-        self.run = None  # the checkpoint will have its end
-        if not self.config.remote_storage_enable:
-            self.delete_segments_before_start()  # startup takes any that it finds for put back
-        try:
-            if self.is_idle:
-                self._write_idle()
-                return None
-            if self.log_start_offset and self.config.compact:  # see `sort_early_segments`
-                log_notes.forget_segments_before(
-                    self.directory.disk, self.path, self.segments.first.base_offset
-                )
-            self.producers.take_snapshot()
-            # The one that recovery wrote is not synced, so it must not outlast a clean shutdown.
-            self.producers.drop_stray_snapshots(self.segments.base_offsets)
-            self.segment_factory.trim(self.segments.active)
-            active = self.segments.active
-            active.finish_indexes()
-            if active.may_have_aborts and self.directory.disk.exists(active.index_paths()[-1]):
-                log_notes.add_segment(self.directory.disk, active, -1)
-        except OSError as error:
-            raise self.directory.failed(error, f"closing {self.name}") from error
-        # The new snapshot's name must be durable before the clean shutdown marker is.
-        self.durability.names_unsynced = True
-        work = self.begin_flush(replacements=replacements)
-        assert work is not None
-        work.add_file_paths(self.segments.active.index_paths())
-        work.add_file_paths(self.producers.paths(self.log_end_offset))
-        return work
-
-    def _write_idle(self) -> None:
-        """At shutdown, finish a log that is new and empty, or unchanged since the last clean shutdown.
-
-        Write any pending leader epochs and topic id, and durably trim preallocated space. The topic id is not
-        synced: if an empty log is lost, the metadata recreates it.
-        """
-        if not self._topic_id_stored and self.topic_id is not None:
-            write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)
-        self.leader_epochs.persist(self.directory.disk, self.log_end_offset)
-        active = self.segments.active
-        if self.segment_factory.trim(active):
-            active.leased.file.sync()  # after a clean shutdown, the file size is trusted
 
     def abandon(self) -> None:
         """Close all segment files without writing or syncing."""
