@@ -11,7 +11,8 @@ from barnabas.config.definitions import ConfigSource
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.system import disk, file_calls, sync_threads
-from barnabas.testing import KafkaBroker, KafkaCluster, node_program
+from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.testing.in_broker import node_program
 from harness.cluster import topic_request
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire

@@ -1,7 +1,7 @@
 """A broker on a thread whose time a test advances and whose wall clock it sets, with raw clients for it."""
 
 from barnabas.protocol import messages as m
-from barnabas.testing.injection import ShiftedClock
+from barnabas.testing.in_broker.injection import ShiftedClock
 from harness.batches import build_batch
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import poll, wait_until

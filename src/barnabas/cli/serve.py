@@ -186,7 +186,7 @@ def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | Control
     if not settings.is_controller_only:
         if not options.testing:
             return Broker(settings)
-        from barnabas.testing.injection import broker_with_faults
+        from barnabas.testing.in_broker.injection import broker_with_faults
 
         return broker_with_faults(settings)
     if not options.testing:
@@ -237,7 +237,7 @@ def _offers_scram(settings: "Settings") -> bool:
 
 def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
     from barnabas.base.errors import ApiError
-    from barnabas.testing.seeding import apply_seed
+    from barnabas.testing.in_broker.seeding import apply_seed
 
     if seed.acls and broker.services.authorizer is None:
         _warn("the seed's ACLs have no effect without authorizer.class.name")

@@ -16,7 +16,7 @@ from typing import Final
 
 from barnabas.system import file_calls, forking
 
-_PROGRAM: Final = "barnabas.testing.node_program"
+_PROGRAM: Final = "barnabas.testing.in_broker.node_program"
 
 
 def main() -> None:

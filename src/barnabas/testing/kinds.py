@@ -20,7 +20,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.control_records import ControlType
 from barnabas.testing import odd_batches
-from barnabas.testing.group_faults import (
+from barnabas.testing.in_broker.group_faults import (
     COMMITS,
     HEARTBEATS,
     BatchCut,
@@ -33,8 +33,8 @@ from barnabas.testing.recording import keys_in
 
 if TYPE_CHECKING:
     from barnabas.protocol.records import Record
-    from barnabas.testing.fault_context import FaultContext
-    from barnabas.testing.injection import FaultDispatcher, Incoming
+    from barnabas.testing.in_broker.fault_context import FaultContext
+    from barnabas.testing.in_broker.injection import FaultDispatcher, Incoming
     from barnabas.testing.rules import FaultRule
 
 FILTERS: Final = ("topic", "client_id", "group", "after", "times", "probability", "seed")

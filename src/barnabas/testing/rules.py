@@ -21,7 +21,7 @@ from barnabas.testing.kinds import ALL_KINDS, FILTERS, REQUIRED, RefuseOutput, T
 from barnabas.testing.name_patterns import DECLARED_SERVICE, matches, pattern_of
 
 if TYPE_CHECKING:
-    from barnabas.testing.injection import Incoming
+    from barnabas.testing.in_broker.injection import Incoming
 
 
 def check_number(name: str, value: object, low: float, high: float = 2**31, *, whole: bool = False) -> None:

@@ -30,7 +30,9 @@ def test_a_kind_has_a_command_and_a_method_with_type_annotations(kind):
 
 @pytest.mark.extended
 def test_a_test_broker_records_without_importing_the_exploration():
-    program = "import sys, barnabas.testing.node_program; sys.exit('barnabas.exploration' in sys.modules)"
+    program = (
+        "import sys, barnabas.testing.in_broker.node_program; sys.exit('barnabas.exploration' in sys.modules)"
+    )
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 

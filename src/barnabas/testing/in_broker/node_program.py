@@ -24,7 +24,7 @@ from barnabas.server import hidden_settings
 from barnabas.server.broker import StartError
 from barnabas.server.controller_node import ControllerServer
 from barnabas.system import disk, file_calls, sync_threads
-from barnabas.testing.injection import FaultBroker, ShiftedClock
+from barnabas.testing.in_broker.injection import FaultBroker, ShiftedClock
 from barnabas.testing.node_settings import HOST, INTERNAL_LISTENER, INTERNAL_USER
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
@@ -117,7 +117,7 @@ def run(channel: socket.socket) -> None:
         channel.set_inheritable(True)
         os.execve(program[0], program, order["environ"])
     if endpoint := order.get("token_endpoint"):
-        from barnabas.testing import token_endpoint  # noqa: PLC0415 - slow to import
+        from barnabas.testing.in_broker import token_endpoint  # noqa: PLC0415 - slow to import
 
         token_endpoint.serve(endpoint, reader, send)
         return

@@ -19,8 +19,8 @@ from barnabas.testing.traffic import keep
 
 if TYPE_CHECKING:
     from barnabas.net.contracts import Part
-    from barnabas.testing.group_faults import Withholding
-    from barnabas.testing.injection import FaultDispatcher
+    from barnabas.testing.in_broker.group_faults import Withholding
+    from barnabas.testing.in_broker.injection import FaultDispatcher
 
 _COPIED_BYTES_MAX: Final = 16 * 1024
 INSPECTED_BYTES_MAX: Final = 256 * 1024

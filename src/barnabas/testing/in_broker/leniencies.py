@@ -23,8 +23,8 @@ from barnabas.testing.traffic import errors_in, keep, topic_of
 if TYPE_CHECKING:
     from barnabas.config.settings import Settings
     from barnabas.net.contracts import ClientConnection
-    from barnabas.testing.fault_context import FaultContext
-    from barnabas.testing.injection import Incoming
+    from barnabas.testing.in_broker.fault_context import FaultContext
+    from barnabas.testing.in_broker.injection import Incoming
 
 _INITIAL_DELAY: Final = "group.initial.rebalance.delay.ms"
 _PARKED_FETCH: Final = "connections.parked.fetch"

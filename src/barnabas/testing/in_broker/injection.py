@@ -31,9 +31,9 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import parse_header
 from barnabas.server.broker import Broker
 from barnabas.server.hidden_settings import hidden_settings
-from barnabas.testing import odd_input
 from barnabas.testing.events import Event, Kind
-from barnabas.testing.fault_context import (
+from barnabas.testing.in_broker import odd_input
+from barnabas.testing.in_broker.fault_context import (
     DROPPED,
     INSPECTED_BYTES_MAX,
     RECORD_APIS,
@@ -41,10 +41,10 @@ from barnabas.testing.fault_context import (
     MeteredFaultContext,
     topic_list,
 )
-from barnabas.testing.group_faults import Replacements, ServiceMembers
+from barnabas.testing.in_broker.group_faults import Replacements, ServiceMembers
+from barnabas.testing.in_broker.leniencies import Leniencies
+from barnabas.testing.in_broker.log_cleanup import pending_cleanup
 from barnabas.testing.kinds import AddPartitions, Restart
-from barnabas.testing.leniencies import Leniencies
-from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER, INTERNAL_USER, SERVICE_LISTENER
 from barnabas.testing.recording import Completion, Recorder
 from barnabas.testing.rules import FaultRule, check_number

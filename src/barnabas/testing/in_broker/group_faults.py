@@ -17,7 +17,7 @@ from barnabas.testing.traffic import groups_in, keep, topic_of, topics_in
 if TYPE_CHECKING:
     from barnabas.metadata.image import MetadataImage
     from barnabas.net.contracts import ClientConnection
-    from barnabas.testing.injection import Incoming
+    from barnabas.testing.in_broker.injection import Incoming
     from barnabas.testing.rules import FaultRule
 
 _ANY_GROUP: Final = ""
