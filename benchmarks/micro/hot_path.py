@@ -187,7 +187,7 @@ def main() -> None:
             continue
         with prepared(CASES[name]) as (broker, request):
             if options.encoder:
-                broker.services.fast_path.native = None
+                broker.services.extension = None
             if options.encoder == "generated":
                 response.extension = None
             measure = repeat_idle if isinstance(CASES[name], Idle) else repeat

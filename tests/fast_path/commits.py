@@ -97,7 +97,7 @@ class Script:
             self.served[group.type.value] += 1
 
     def fast_count(self):
-        return self.broker.paths("OffsetCommit").get("", 0) if self.broker.services.fast_path else 0
+        return self.broker.paths("OffsetCommit").get("", 0) if self.broker._dispatcher.fast_path else 0
 
     def offset(self, group):
         metadata = self.metadata[group]

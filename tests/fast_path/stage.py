@@ -154,7 +154,7 @@ class StagedBroker(SimulatedBroker):
 
     def paths(self, api):
         """Return an API's request counts by the reason that the fast path declined them; "" if it did not."""
-        return self.services.fast_path.statistics()[api]
+        return self._dispatcher.fast_path.statistics()[api]
 
     def postpone(self, run=lambda *_: None, bytes_min=0):
         """Treat the broker as busy. Return a list that gets the (work, done) of each postponed request."""
@@ -169,8 +169,8 @@ class StagedBroker(SimulatedBroker):
 
         jobs = []
         self.replicas.grants.postponed_bytes_min = (bytes_min,) * 5
-        self.services.fast_path.produces.large_bytes = bytes_min
-        self.services.fast_path.produces.decompression = Eager(hand_over, self.services.clock)
+        self._dispatcher.fast_path.produces.large_bytes = bytes_min
+        self._dispatcher.fast_path.produces.decompression = Eager(hand_over, self.services.clock)
         return jobs
 
     def make_topic(self, name, partitions=1):
@@ -241,7 +241,7 @@ def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, sett
         broker.start()
         broker.machine = machine
         if not is_fast:
-            broker.services.fast_path = None
+            broker._dispatcher.fast_path = broker.services.extension = None
         try:
             yield broker
         finally:

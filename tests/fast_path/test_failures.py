@@ -208,7 +208,9 @@ def failing_allocations_of_a_synced_and_postponed_batch():
             first = ((context, frame, 0, None, True),)
             with_failing_allocation(number, produce, grants, first, now_ms)
             (postponed,) = produce(grants, first, now_ms)
-            summaries = broker.services.fast_path.produces.decompression._summaries(frame, postponed.batches)
+            summaries = broker._dispatcher.fast_path.produces.decompression._summaries(
+                frame, postponed.batches
+            )
             second = ((context, frame, 0, None, summaries),)
             served = with_failing_allocation(number, produce, grants, second, now_ms)
             outcomes.add((served is not None, log.directory.online))
@@ -265,7 +267,7 @@ def failing_allocations_of_a_commit():
 
 
 def failing_fetch(number, steady):
-    fast, context = steady.broker.services.fast_path._fetches, steady.client
+    fast, context = steady.broker._dispatcher.fast_path._fetches, steady.client
     frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
     with_failing_allocation(number, fast.native.decode_fetch, fast.grants, frame, 0, FETCH, 2**20)
     requests = fast.native.decode_fetch(fast.grants, frame, 0, FETCH, 2**20).requests

@@ -46,7 +46,7 @@ class Stage:
 
     def fetch(self, *offsets, version=17, **fields):
         """Return the partitions of a response, which the fast path must have served if it is on."""
-        fast_path = self.broker.services.fast_path
+        fast_path = self.broker._dispatcher.fast_path
         before = fast_path and self.broker.paths("Fetch").get("", 0)
         self.response = self.client.ask(self.request(*offsets, **fields), version)
         if fast_path:
@@ -166,7 +166,7 @@ def test_f37_a_topic_may_be_deleted_while_a_large_response_settles(stage, monkey
     session = stage.broker.services.fetch_sessions.get(stage.open_session(BATCHES, 1, 1))
     settling = []
     monkeypatch.setattr(service.FetchService, "settle", lambda _, *arguments: settling.append(arguments))
-    stage.broker.services.fast_path = None
+    stage.broker._dispatcher.fast_path = stage.broker.services.extension = None
     stage.fetch(session_id=session.id, session_epoch=1)
     steps = stage.broker.services.fetches._settle_in_steps(*settling[0])
     next(steps)

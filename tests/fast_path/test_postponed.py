@@ -43,7 +43,7 @@ def test_only_a_busy_broker_postpones_and_only_large_compressed_batches(senders,
             broker.settle()
             broker.machine.clock.advance_ms(pause_ms)
         assert (waited, broker.paths("Produce")[""], steady.partition.high_watermark) == (postponed, 4, 5)
-        assert broker.services.fast_path.produces.postponed == postponed
+        assert broker._dispatcher.fast_path.produces.postponed == postponed
 
 
 def test_the_event_loop_decompresses_what_the_workers_have_no_room_for():
@@ -82,7 +82,7 @@ def responses_and_files(event, *, is_postponed):
         if is_postponed:
             jobs = broker.postpone()
             client.send(request, PRODUCE)
-            broker.services.fast_path.produces.decompression = mock.Mock(is_worthwhile=lambda _: False)
+            broker._dispatcher.fast_path.produces.decompression = mock.Mock(is_worthwhile=lambda _: False)
             assert (client.responses, steady.partition.log.log_end_offset) == ([], 2)
         MEANWHILE[event](steady)
         if is_postponed:

@@ -69,7 +69,7 @@ def test_a_request_quota_is_not_charged_for_the_combined_requests_of_others(monk
             other.send(steady.produce_request(), PRODUCE)
             limited.send(steady.produce_request(), PRODUCE)
         assert len(limited.responses) == 1
-        assert not broker.services.metering.throttled
+        assert not broker._dispatcher.metering.throttled
 
 
 @pytest.mark.parametrize("is_fast", [True, False])

@@ -56,7 +56,7 @@ def test_appends_during_an_open_transaction_leave_the_last_stable_offset_unchang
     assert steady.produce() == [(0, 3)] * 2
     fetched = steady.fetch(isolation_level=1)
     assert (fetched.last_stable_offset, fetched.high_watermark) == (1, 4)
-    if steady.broker.services.fast_path:
+    if steady.broker._dispatcher.fast_path:
         assert steady.broker.paths("Produce")[""] == 2
 
 
@@ -128,7 +128,7 @@ def test_a_first_batch_is_appended_once_the_coordinator_admits_it(steady, coordi
     assert results() == [(0, 3), (0, 2)]
     fetched = steady.fetch(isolation_level=1)
     assert (fetched.last_stable_offset, fetched.high_watermark) == (3, 4)
-    if steady.broker.services.fast_path:
+    if steady.broker._dispatcher.fast_path:
         assert steady.broker.paths("Produce") == {"segment": 1, "": 1}
 
 

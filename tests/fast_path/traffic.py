@@ -566,10 +566,10 @@ def play(
                 trace.append(script.step())
             if cold_steps:
                 broker.settle()  # a cold read in progress still holds its slice
-        paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
+        paths = is_fast and broker._dispatcher.fast_path.statistics() | {"replicated": script.replicated}
         paths = paths and paths | {"postponed": len(postponed), "redirects": script.redirects}
         if paths and quotas:
-            paths["throttled"] = broker.services.metering.throttled
+            paths["throttled"] = broker._dispatcher.metering.throttled
         logs = [partition.log for partition in script.partitions()]
         assert not any(segment.may_be_leased for log in logs for segment in log.segments), (
             "a slice was not released"

@@ -160,7 +160,7 @@ def test_a_muted_connection_that_is_reset_is_dropped(secured):
         wait_until(secured.in_flight, "the held request")
         wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     wait_until(lambda: not secured.in_flight(), "the connection's end")
-    wait_until(lambda: not secured.running.broker.services.metering._muted, "its timer's end")
+    wait_until(lambda: not secured.running.broker._dispatcher.metering._muted, "its timer's end")
 
 
 def test_f4_f39_a_fetch_is_cut_to_the_quota_and_a_throttled_one_is_empty_but_keeps_its_session(

@@ -62,9 +62,11 @@ class _Reasons(Counter):
 def _peer(broker, extension):
     services = services_with(broker.manager, broker.fetches)
     services.image, services.clock = broker.image, broker.clock
-    services.fast_path = FastPath(services, extension, decode_and_serve, run_inline)
+    services.extension = extension
+    peer = Peer(services)
+    peer.dispatcher.fast_path = FastPath(services, decode_and_serve, run_inline)
     broker.manager.fetch_reasons = _Reasons()
-    return Peer(services)
+    return peer
 
 
 def _request(broker, asked, params, version):

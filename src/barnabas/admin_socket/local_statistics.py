@@ -77,6 +77,7 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
 def _overall(local: LocalServices) -> dict[str, object]:
     services = local.services
     controller = services.controller
+    fast_path, metering = local.dispatcher.fast_path, local.dispatcher.metering
     cleaner = services.logs.cleaner
     return {
         "version": __version__,
@@ -94,15 +95,15 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "unopened_partitions": services.replicas.partitions.unopened_count,
         "retired_traffic": plain_value(services.replicas.partitions.retired_traffic),
         "waiting": plain_value(services.replicas.waiting_statistics()),
-        "request_paths": services.fast_path.statistics() if services.fast_path else {},
-        "postponed_produces": services.fast_path.produces.postponed if services.fast_path else 0,
+        "request_paths": fast_path.statistics() if fast_path else {},
+        "postponed_produces": fast_path.produces.postponed if fast_path else 0,
         "fetch_sessions": plain_value(services.fetch_sessions.statistics()),
         "logs": plain_value(services.logs.statistics()),
         "log_cleaner": None if cleaner is None else cleaner.statistics().figures(),
         "denials": services.authorizer.denials if services.authorizer else 0,
         "delegation_tokens": len(services.image.security.delegation_tokens),
-        "throttled": services.metering.throttled if services.metering else {},
-        "throttled_ms": services.metering.throttled_ms if services.metering else {},
+        "throttled": metering.throttled if metering else {},
+        "throttled_ms": metering.throttled_ms if metering else {},
         "tiered": services.tiered_statistics() if services.tiered_statistics else None,
         "flushes": {
             "times": plain_value(services.logs.registry.flush_times.statistics()),

@@ -20,7 +20,7 @@ from barnabas.handlers.chunks import serve_in_chunks
 from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.request_log import RequestLogEntry
 from barnabas.handlers.request_times import RequestTimesStatistics
-from barnabas.handlers.routes import ROUTES, Route
+from barnabas.handlers.routes import ROUTES, Handle, Route
 from barnabas.handlers.seats import Seats
 from barnabas.handlers.served_version import ServedVersion
 from barnabas.handlers.services import Services
@@ -29,6 +29,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 if TYPE_CHECKING:
+    from barnabas.handlers.metering import Metering
     from barnabas.net.contracts import ClientConnection
 
 _log = logging.getLogger(__name__)
@@ -60,19 +61,24 @@ class Dispatcher:
     Attributes:
         services: set before the first request. The listeners are bound earlier, because the broker registers
             their ports.
+        fast_path: is offered Produce, Fetch and OffsetCommit requests first; None on a controller.
+        metering: None until a client quota is set, and on a controller.
         listener_principals: by listener name, the principal that its connections have instead of the
             anonymous one. Only test brokers set any.
     """
 
     __slots__ = (
         "_complete_parked_fetches",
+        "_guarded_handle",
         "_make_context",
         "_routes",
         "_seats",
         "_served",
         "_served_unlimited",
         "_steps",
+        "fast_path",
         "listener_principals",
+        "metering",
         "services",
     )
 
@@ -102,6 +108,15 @@ class Dispatcher:
         # Versions beyond `services.release` stay out of `_served`, so a hit there needs no further check.
         self._served_unlimited: dict[tuple[int, int], ServedVersion] = {}
         self._seats: dict[int, Seats] = {}
+        self._guarded_handle: Handle | None = None
+        self.fast_path: fast_path.FastPath | None = None
+        self.metering: Metering | None = None
+
+    def guard(self, handle: Handle) -> None:
+        """Call `handle` in place of every handler from now on, so that it can check ACLs and quotas first."""
+        self._guarded_handle = handle
+        for served in (self._served | self._served_unlimited).values():
+            served.guard(handle)
 
     def connection_opened(self, connection: "ClientConnection") -> None:
         """Give a connection its listener's principal, if any, and apply a new level of the request log."""
@@ -111,6 +126,8 @@ class Dispatcher:
     def connection_closed(self, connection: "ClientConnection") -> None:
         """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
         self.services.connection_gone(connection)
+        if self.metering is not None:
+            self.metering.connection_gone(connection)
 
     def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
         """Parse a request frame and pass it to the fast path or its handler, which may respond later.
@@ -128,11 +145,11 @@ class Dispatcher:
             context.api_version = 0
             context.respond(api_18_api_versions.unsupported_version(context))
             return
-        fast = services.fast_path
+        fast = self.fast_path
         if api_key != _PRODUCE and fast is not None and fast.produces.deferred:
             fast.produces.serve_deferred()  # they arrived earlier, so this request must see their records
-        if services.metering is not None:
-            if (metered := services.metering.admit(context, header, frame)) is None:
+        if self.metering is not None:
+            if (metered := self.metering.admit(context, header, frame, fast)) is None:
                 return
             context = metered
         if api_key in _OUTLIVE_PEER:
@@ -195,6 +212,7 @@ class Dispatcher:
         if served is None:
             seats = self._seats.setdefault(api_key, Seats(self.services.clock.monotonic_us))
             served = known[api_key, api_version] = ServedVersion(route, api_version, self._steps, seats)
+            served.guard(self._guarded_handle)
         return served
 
     def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:

@@ -17,7 +17,6 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.grants import Decline
 
 if TYPE_CHECKING:
-    from barnabas.native._speedups import Extension
     from barnabas.system.worker import RunBlocking
 
 _FETCH_BYTES_MAX: Final = ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
@@ -32,19 +31,13 @@ class FastPath:
     """Serves one broker's Produce, Fetch and OffsetCommit requests in the C extension where it can.
 
     Args:
-        native: the extension; without it every request is declined.
+        services: without their `extension`, every request is declined.
         python_path: serves a Produce request that is declined.
         run_decompression: runs work on other threads.
     """
 
-    def __init__(
-        self,
-        services: Services,
-        native: Extension | None,
-        python_path: PythonPath,
-        run_decompression: RunBlocking,
-    ) -> None:
-        self.native = native
+    def __init__(self, services: Services, python_path: PythonPath, run_decompression: RunBlocking) -> None:
+        native = services.extension
         self.produces = FastProduces(native, services, python_path, run_decompression)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
         self._commits = FastCommits(native)  # type: ignore[arg-type]
@@ -62,7 +55,7 @@ class FastPath:
         `python_path` instead, and the result is True.
         """
         services = context.services
-        if self.native is None or services.request_log.on:
+        if services.extension is None or services.request_log.on:
             self._paths[api_key][Decline.CONFIG] += 1
             return False
         if api_key == _PRODUCE:

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
+from barnabas.handlers.fast_path import FastPath
 from barnabas.handlers.request import RequestContext
 from barnabas.net.contracts import ClientConnection, Part, Timer
 from barnabas.protocol import messages, schema
@@ -58,7 +59,7 @@ class Metering:
         self._reserved: dict[ClientConnection, _Reservation] = {}
 
     def admit(
-        self, context: RequestContext, header: RequestHeader, frame: memoryview
+        self, context: RequestContext, header: RequestHeader, frame: memoryview, fast_path: FastPath | None
     ) -> RequestContext | None:
         """Return the context to serve a request with: a metered one if the client has quotas.
 
@@ -75,8 +76,8 @@ class Metering:
             return context
         services, received_us = context.services, context.received_us
         if REQUEST in buckets:  # the Produce requests that arrived before it are not this client's time
-            if services.fast_path is not None:
-                services.fast_path.produces.serve_deferred()
+            if fast_path is not None:
+                fast_path.produces.serve_deferred()
             received_us = services.clock.monotonic_us()
         metered = self.make_context(services, connection, context.served, header, received_us)
         metered.begin(self, buckets, len(frame))

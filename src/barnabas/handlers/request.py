@@ -185,7 +185,7 @@ class RequestContext:
         if self.served.is_of_members:
             self.group_id: str | None = request.group_id  # type: ignore[attr-defined]
         try:
-            response = (self.services.guarded_handle or route.handle)(self, request)
+            response = (self.served.guarded_handle or route.handle)(self, request)
         except ProtocolError:
             raise
         except Exception as raised:

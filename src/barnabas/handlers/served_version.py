@@ -11,7 +11,7 @@ from barnabas.protocol.frames import response_header_packer
 from barnabas.timing.steps import StepRunner
 
 if TYPE_CHECKING:
-    from barnabas.handlers.routes import Route
+    from barnabas.handlers.routes import Handle, Route
     from barnabas.protocol.codec_runtime import Codec
 
 
@@ -27,6 +27,7 @@ class ServedVersion:
             response (KIP-511).
         pack_header: returns the response header for a correlation id.
         followers: a copy that counts the fetches of followers separately, once there are any.
+        guarded_handle: runs in place of the route's handler when there are ACLs or quotas to check first.
     """
 
     __slots__ = (
@@ -34,6 +35,7 @@ class ServedVersion:
         "chunking",
         "decode",
         "followers",
+        "guarded_handle",
         "inline_entries_max",
         "is_commit",
         "is_of_members",
@@ -62,10 +64,18 @@ class ServedVersion:
         self.pack_header = response_header_packer(route.spec.key, api_version)
         self.times = RequestTimes(route.spec.key, api_version)
         self.followers: ServedVersion | None = None
+        self.guarded_handle: Handle | None = None
+
+    def guard(self, handle: "Handle | None") -> None:
+        """Set `guarded_handle`, also for the fetches of followers."""
+        self.guarded_handle = handle
+        if self.followers is not None:
+            self.followers.guarded_handle = handle
 
     def for_followers(self) -> "ServedVersion":
         """Return a copy with separate counters for followers' fetches, created on first use."""
         if self.followers is None:
             self.followers = ServedVersion(self.route, self.times.api_version, self.steps, self.seats)
             self.followers.followers = self.followers
+            self.followers.guarded_handle = self.guarded_handle
         return self.followers

@@ -25,10 +25,8 @@ if TYPE_CHECKING:
     from barnabas.coordinator.transactions.producer_ids import ProducerIds
     from barnabas.fetch.service import FetchService
     from barnabas.fetch.session_cache import FetchSessionCache
-    from barnabas.handlers.fast_path import FastPath
-    from barnabas.handlers.metering import Metering
-    from barnabas.handlers.routes import Handle
     from barnabas.metadata.image import Endpoint, MetadataImage
+    from barnabas.native._speedups import Extension
     from barnabas.net.contracts import ClientConnection
     from barnabas.protocol.releases import KafkaRelease
     from barnabas.quotas.clients import ClientQuotas
@@ -68,9 +66,8 @@ class Services:
         release: the Kafka release that clients are limited to, if any.
         unlimited_listeners: those on which all API versions are served despite `release`.
         authorizer: None allows everything.
-        quotas, metering: None until a client quota is set. A controller does no metering.
-        fast_path: is offered Produce, Fetch and OffsetCommit requests first; None on a controller.
-        guarded_handle: runs in place of every handler when there are ACLs or quotas to check first.
+        quotas: None until a client quota is set.
+        extension: the C extension; None if Python must serve every request.
         create_later: under compatibility.strict, creates topics after the response to Metadata.
         make_groups, make_transactions, make_shares: create `groups`, `transactions` and `shares` on first
             use.
@@ -100,9 +97,7 @@ class Services:
     refusals: Refusals = field(default_factory=Refusals)
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
-    metering: Metering | None = None
-    fast_path: FastPath | None = None
-    guarded_handle: Handle | None = None
+    extension: Extension | None = None
     tiered_statistics: Callable[[], Mapping[str, object]] | None = None
     create_later: Callable[[list[TopicCreation]], object] | None = None
     peers: Peers | None = None
@@ -127,14 +122,12 @@ class Services:
         return level if self.release is None else self.release.capped_level(name, level)
 
     def connection_gone(self, connection: ClientConnection) -> None:
-        """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
+        """Cancel a closed connection's waiting requests, and drop its share session state (F31)."""
         if self.replicas is not None:  # a controller has none
             self.replicas.connection_gone(connection)
             self.fetch_history.connection_gone(connection.id)
         note_close(self.link_limits, connection, self.clock.monotonic_ms())
         self.link_limits.connection_gone(connection.id)
-        if self.metering is not None:
-            self.metering.connection_gone(connection)
         if self.made_shares is not None:
             self.made_shares.service.connection_gone(connection)
 

@@ -504,13 +504,11 @@ class Broker:
             make_groups=coordinators.make_groups,
             make_shares=coordinators.make_shares,
             make_transactions=coordinators.make_transactions,
+            # The fast path would bypass the routes of strict mode.
+            extension=None if settings.is_strict else native.extension,
         )
-        # The fast path would bypass the routes of strict mode.
-        self.services.fast_path = FastPath(
-            self.services,
-            None if settings.is_strict else native.extension,
-            decode_and_serve,
-            self._threads.run_decompression,
+        self._dispatcher.fast_path = FastPath(
+            self.services, decode_and_serve, self._threads.run_decompression
         )
         if settings.is_strict:
             from barnabas.handlers.strict import create_later  # noqa: PLC0415
@@ -522,7 +520,7 @@ class Broker:
         if settings.boolean("remote.log.storage.system.enable"):
             online = (directory.path for directory in self._logs.directories if directory.online)
             self._start_tiering(formatted.metadata_dir or next(online))
-        self._security.protect(self._dispatcher.services, self._listeners.values())
+        self._security.protect(self._dispatcher, self._listeners.values())
         self._listen_locally()
         self._schedule_periodic_tasks()
         coordinators.load_soon()

@@ -142,7 +142,7 @@ class ControllerNode:
             **broker_parts,
         )
         self.dispatcher.services = self.services.forwarded.services = self.services
-        restrict(self.services, settings)
+        restrict(self.services, [self.dispatcher, self.services.forwarded], settings)
         self._is_running = True
         self._every(CHECK_INTERVAL_MS, self._clock.check)
         self._every(METADATA_TICK_MS, controller.tick)

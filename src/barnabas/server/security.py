@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -12,6 +12,7 @@ from barnabas.base.clock import Clock
 from barnabas.config.listeners import ListenerAddress
 from barnabas.config.settings import Settings
 from barnabas.config.value_types import ConfigError
+from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.services import Services
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.net.contracts import ConnectionHandler
@@ -23,6 +24,7 @@ from barnabas.system.worker import WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.handlers.request import RequestContext
+    from barnabas.handlers.routes import Handle
     from barnabas.protocol.structures import Message
     from barnabas.quotas.clients import ClientQuotas
     from barnabas.security.authorizer import Authorizer
@@ -84,22 +86,22 @@ class NodeSecurity:
         assert self._services is not None
         return self._services.image
 
-    def protect(self, services: Services, listeners: Iterable[Listener]) -> None:
+    def protect(self, dispatcher: Dispatcher, listeners: Iterable[Listener]) -> None:
         """Apply ACLs, quotas and the deletion of users to a broker's requests and listeners."""
-        self._services = services
+        self._services = services = dispatcher.services
         services.controller.subscribe(self._end_deleted_users)
 
         def quotas_changed(quotas: ClientQuotas) -> None:
             from barnabas.handlers.metering import Metering
 
-            if services.metering is None:
-                services.metering = Metering(quotas, self._reactor.call_later)
-                self._reactor.add_stopping_hook(services.metering.unmute_all)
+            if dispatcher.metering is None:
+                dispatcher.metering = Metering(quotas, self._reactor.call_later)
+                self._reactor.add_stopping_hook(dispatcher.metering.unmute_all)
                 for listener in listeners:
                     listener.admits = quotas.admits
-            services.metering.unmute_all()  # a raised quota applies immediately
+            dispatcher.metering.unmute_all()  # a raised quota applies immediately
 
-        restrict(services, self._settings, quotas_changed)
+        restrict(services, [dispatcher], self._settings, quotas_changed)
 
     def _end_deleted_users(self, delta: MetadataDelta, _image: MetadataImage) -> None:
         if not delta.users_deleted:
@@ -141,7 +143,10 @@ def make_quotas(settings: Settings, image: MetadataImage, clock: Clock) -> Clien
 
 
 def restrict(
-    services: Services, settings: Settings, quotas_changed: Callable[[ClientQuotas], None] = lambda _: None
+    services: Services,
+    dispatchers: Sequence[Dispatcher],
+    settings: Settings,
+    quotas_changed: Callable[[ClientQuotas], None] = lambda _: None,
 ) -> None:
     """Install the ACL and controller mutation quota checks, and update them when quotas change."""
     services.authorizer = make_authorizer(settings, services.image, services.clock)
@@ -154,7 +159,9 @@ def restrict(
         revision = services.image.security.quotas_revision
         services.quotas = services.quotas or make_quotas(settings, services.image, services.clock)
         if services.quotas or services.authorizer:
-            _install_guards(services, is_controller=settings.is_controller_only)
+            handle = _guarded_handle(services, is_controller=settings.is_controller_only)
+            for dispatcher in dispatchers:
+                dispatcher.guard(handle)
         if services.quotas:
             quotas_changed(services.quotas)
 
@@ -162,7 +169,7 @@ def restrict(
     services.controller.subscribe(follow)
 
 
-def _install_guards(services: Services, *, is_controller: bool) -> None:
+def _guarded_handle(services: Services, *, is_controller: bool) -> Handle:
     from barnabas.handlers.authorization.rules import CONTROLLER_RULES, RULES
     from barnabas.handlers.guards import serve_guarded
     from barnabas.handlers.mutation_quota import MUTATION_GUARDS
@@ -181,4 +188,4 @@ def _install_guards(services: Services, *, is_controller: bool) -> None:
         guards = table[route.spec.key]
         return serve_guarded(context, request, guards) if guards else route.handle(context, request)
 
-    services.guarded_handle = handle
+    return handle

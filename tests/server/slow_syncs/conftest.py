@@ -12,7 +12,7 @@ from tests.support.sync_hooks import send_native_syncs_through_os
 def stage(request, tmp_path, monkeypatch):
     made = Stage(tmp_path)
     if request.param == "python_path":
-        made.broker.services.fast_path = None
+        made.broker._dispatcher.fast_path = made.broker.services.extension = None
     for name in ("fsync", "fdatasync"):
         if hasattr(os, name):
             monkeypatch.setattr(os, name, made.disk.gated(getattr(os, name)))

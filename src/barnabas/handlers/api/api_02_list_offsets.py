@@ -117,7 +117,7 @@ def _encode_latest(
     Lag exporters request every partition, and message objects would double the cost.
     """
     is_flexible, has_epochs = params.version >= _FIRST_FLEXIBLE, params.version >= _FIRST_WITH_LEADER_EPOCH
-    replicas, fast = services.replicas, services.fast_path
+    replicas, extension = services.replicas, services.extension
     no_tags = b"\0" * is_flexible
     pack = Struct(">ihqqi" + "x" * is_flexible).pack
 
@@ -135,9 +135,9 @@ def _encode_latest(
 
     def encode_all(name: str, wanted: Sequence[messages.ListOffsetsRequestListOffsetsPartition]) -> bytes:
         in_python = partial(encode_one, name)
-        if fast is None or fast.native is None or params.replica_id != CONSUMER_REPLICA_ID:
+        if extension is None or params.replica_id != CONSUMER_REPLICA_ID:
             return b"".join(map(in_python, wanted))
-        return fast.native.encode_latest_offsets(
+        return extension.encode_latest_offsets(
             replicas.grants, name, wanted, params.read_committed, params.version, in_python
         )
 

@@ -400,7 +400,7 @@ class FaultDispatcher(Dispatcher):
 
     def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         self.queued.pop(connection, None)
-        metering = self.services.metering
+        metering = self.metering
         # A request that a quota holds back is delivered again, and matched then.
         if connection.listener_name == INTERNAL_LISTENER or (metering and metering.is_muted(connection)):
             endings: Sequence[Callable[[], None]] = ()
@@ -482,8 +482,8 @@ class FaultDispatcher(Dispatcher):
         self, rule: FaultRule | None, failed: messages.Message | None, completion: Completion | None
     ) -> None:
         self._make_context = partial(FaultContext, self, rule, failed, completion)
-        if self.services.metering is not None:
-            self.services.metering.make_context = partial(MeteredFaultContext, self, rule, failed, completion)
+        if self.metering is not None:
+            self.metering.make_context = partial(MeteredFaultContext, self, rule, failed, completion)
 
     def is_installed(self, rule: FaultRule | None) -> bool:
         return any(one is rule for one in self._rules.values())
