@@ -26,12 +26,13 @@ from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
 from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.routes import ROUTES
-from barnabas.handlers.services import HandlerSettings, Services
+from barnabas.handlers.services import BrokerServices, HandlerSettings
 from barnabas.metadata.image import Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import frames, messages
 from harness.sim.clock import ManualClock
 from tests.support.connections import SocketlessConnection
+from tests.support.handler_setup import not_set_up
 
 NODE_ID = 1
 TIMER_RETRY_MS = 500
@@ -176,8 +177,8 @@ class GroupHost:
         for name, partitions in topics.items():
             self.make_topic(name, partitions)
 
-    def _services(self) -> Services:
-        services = Services(
+    def _services(self) -> BrokerServices:
+        services = BrokerServices(
             cluster_id="cluster",
             node_id=NODE_ID,
             rack=None,
@@ -190,6 +191,9 @@ class GroupHost:
             logs=SimpleNamespace(directories=[]),  # type: ignore[arg-type]
             producer_ids=SimpleNamespace(),  # type: ignore[arg-type]
             fetch_sessions=SimpleNamespace(),  # type: ignore[arg-type]
+            make_groups=not_set_up,
+            make_transactions=not_set_up,
+            make_shares=not_set_up,
             settings=HandlerSettings(),
             advertised_apis={key: route.advertised for key, route in ROUTES.items()},
             advertised={"PLAINTEXT": Endpoint(name="PLAINTEXT", host="broker.example", port=9092)},

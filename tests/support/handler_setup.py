@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.timeline import Timeline
@@ -10,7 +10,7 @@ from barnabas.coordinator.transactions.producer_ids import ProducerIds
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.routes import ROUTES
-from barnabas.handlers.services import HandlerSettings, Services
+from barnabas.handlers.services import BrokerServices, HandlerSettings
 from barnabas.metadata.image import Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import frames, messages
@@ -42,7 +42,7 @@ class FakeConnection(SocketlessConnection):
 class Peer:
     """The client side: sends a request through dispatch and decodes the response."""
 
-    def __init__(self, services: Services, **options: Any) -> None:
+    def __init__(self, services: BrokerServices, **options: Any) -> None:
         self.services = services
         self.dispatcher = Dispatcher(**options)
         self.dispatcher.services = services
@@ -83,7 +83,11 @@ def replay(image: MetadataImage, *records: messages.Message) -> None:
         image.replay(VersionedRecord(record), delta)
 
 
-def services_with(replicas: Any, fetches: Any) -> Services:
+def not_set_up() -> NoReturn:
+    raise AssertionError("this test's broker lacks that coordinator")
+
+
+def services_with(replicas: Any, fetches: Any) -> BrokerServices:
     """Return the services of a broker that leads one topic of two partitions, `events`."""
     image = MetadataImage()
     replay(
@@ -104,21 +108,22 @@ def services_with(replicas: Any, fetches: Any) -> Services:
         ),
     )
     clock = ManualClock()
-    return Services(
+    return BrokerServices(
         cluster_id="cluster",
         node_id=1,
         rack=None,
         clock=clock,
         timeline=Timeline(clock),
         image=image,
-        controller=SimpleNamespace(
-            metadata_offset=5, log=SimpleNamespace(quorum=SimpleNamespace(kraft_version=1))
-        ),
+        controller=SimpleNamespace(metadata_offset=5, kraft_version=1),
         replicas=replicas,
         fetches=fetches,
         logs=SimpleNamespace(directories=[]),
         producer_ids=ProducerIds(lambda: range(1000, 2000)),
         fetch_sessions=FetchSessionCache(slots=1000, entropy=SystemEntropy()),
+        make_groups=not_set_up,
+        make_transactions=not_set_up,
+        make_shares=not_set_up,
         settings=HandlerSettings(),
         advertised_apis={key: route.advertised for key, route in ROUTES.items()},
         advertised={"PLAINTEXT": Endpoint(name="PLAINTEXT", host="broker.example", port=9092)},

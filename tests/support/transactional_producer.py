@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages as m
 from tests.support.handler_setup import Peer
 from tests.support.replica_setup import batch
@@ -108,9 +108,9 @@ class Producer:
         return self.peer.send(request, version).topics[0]
 
 
-def end_offset(services: Services, partition: int = 0) -> int:
+def end_offset(services: BrokerServices, partition: int = 0) -> int:
     return services.replicas.partitions.get(T, partition).log.log_end_offset
 
 
-def stable_offset(services: Services, partition: int = 0) -> int:
+def stable_offset(services: BrokerServices, partition: int = 0) -> int:
     return services.replicas.partitions.get(T, partition).last_stable_offset_metadata().message_offset

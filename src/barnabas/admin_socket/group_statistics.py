@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.coordinator import GroupCoordinator
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 GROUP_COLUMNS: Final = ("group", "type", "state", "members")
 
@@ -25,7 +25,7 @@ ROWS_PER_PIECE: Final = 500
 """Rows that are encoded together, because each call of the JSON encoder has a fixed cost."""
 
 
-def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
+def group_statistics(services: BrokerServices, *, with_rows: bool) -> Iterator[bytes]:
     """Yield the pieces of one JSON document of group statistics; it is null before any group is used."""
     groups = services.made_groups
     if groups is None:
@@ -42,7 +42,7 @@ def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
     yield b"]}"
 
 
-def share_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
+def share_statistics(services: BrokerServices, *, with_rows: bool) -> Iterator[bytes]:
     """Yield the share group statistics as JSON, or null if no share group has been used yet."""
     if services.made_shares is None:
         yield b"null"
@@ -57,7 +57,7 @@ def share_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
     yield b"]}"
 
 
-def _share_rows(services: Services) -> Iterator[list[Any]]:
+def _share_rows(services: BrokerServices) -> Iterator[list[Any]]:
     for shard in list(services.shares.runtime.active_shards()):
         for (group_id, topic_id, number), state in list(shard.states.items()):
             if state.start_offset >= 0 and (topic := services.image.topics_by_id.get(topic_id)):
@@ -93,7 +93,7 @@ def _group_rows(shards: list[GroupShard]) -> Iterator[list[Any]]:
             yield [group.group_id, kind, group.state_name, group.member_count]
 
 
-def _offset_rows(services: Services, shards: list[GroupShard]) -> Iterator[list[Any]]:
+def _offset_rows(services: BrokerServices, shards: list[GroupShard]) -> Iterator[list[Any]]:
     partitions = services.replicas.partitions.by_name
     for shard in shards:
         for group_id, topics in list(shard.offsets.committed.by_group.items()):

@@ -21,7 +21,7 @@ from barnabas.timing.steps import Steps, in_thread
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.replica.partition import Partition
 
 _READING_MS_MAX: Final = 1000
@@ -90,7 +90,7 @@ def _measure(local: LocalServices, rows: list[Row], deadline_ms: int) -> Steps[N
     local.batch_timestamps = timestamps
 
 
-def _committed(services: Services) -> Iterator[Row]:
+def _committed(services: BrokerServices) -> Iterator[Row]:
     for shard in list(services.groups.active_shards()):
         for group_id, topics in list(shard.offsets.committed.by_group.items()):
             for topic, offsets in list(topics.items()):
@@ -98,7 +98,7 @@ def _committed(services: Services) -> Iterator[Row]:
                     yield group_id, topic, number, offset.committed_offset
 
 
-def first_waiting(services: Services, partition: Partition, offset: int) -> Steps[BatchHeader | None]:
+def first_waiting(services: BrokerServices, partition: Partition, offset: int) -> Steps[BatchHeader | None]:
     """Return the first batch from `offset` on that consumers process. Raise LookupError if unknown."""
     cold_lookups = services.replicas.cold_lookups
     for _ in range(_BATCHES_MAX):

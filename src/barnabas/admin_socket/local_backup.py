@@ -22,7 +22,7 @@ from barnabas.tiered import topics as tiered_topics
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 CLUSTER_PROCEDURE: Final = (
     "this node belongs to a cluster. Stop all brokers and then all controllers, and copy the directories of "
@@ -57,7 +57,7 @@ def backup_check(local: LocalServices, _arguments: Mapping[str, Any]) -> None:
     local.backup.require_held()
 
 
-def _obstacle(services: Services) -> str | None:
+def _obstacle(services: BrokerServices) -> str | None:
     """Return why a backup would not be whole, or None."""
     if services.replication is not None:
         return CLUSTER_PROCEDURE
@@ -70,7 +70,7 @@ def _obstacle(services: Services) -> str | None:
     return None
 
 
-def _disk_obstacle(services: Services) -> str | None:
+def _disk_obstacle(services: BrokerServices) -> str | None:
     for directory in services.logs.directories:
         if not directory.online:
             return f"{directory.path} is offline"
@@ -103,7 +103,7 @@ class Hold:
     def take(self) -> Iterator[bytes]:
         """Yield the description of the moment. All that precedes the first chunk is that moment."""
         services, links = self._services, self._links
-        registry, metadata = services.logs.registry, HeldLog(services.controller.log.log, links)
+        registry, metadata = services.logs.registry, HeldLog(services.own_controller.log.log, links)
         self._logs = [metadata]
         self._logs += (HeldLog(log, links) for log in registry.logs.values())
         topics = dict(services.image.topics)
@@ -121,7 +121,7 @@ class Hold:
             "time_s": services.clock.wall_ms() // 1000,
             "cluster_id": services.cluster_id,
             "broker_epoch": services.controller.broker_epoch,
-            "metadata_epoch": services.controller.log.epoch,
+            "metadata_epoch": services.own_controller.log.epoch,
             "roots": roots,
             "link_folders": list(links.folders.values()),
         }

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from barnabas.admin_socket.local_backup import Hold
     from barnabas.admin_socket.progress import ProgressSampler
     from barnabas.handlers.dispatch import Dispatcher
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.net.contracts import ClientConnection
     from barnabas.net.reactor import Reactor
     from barnabas.net.tls_context import ListenerTls
@@ -67,7 +67,7 @@ WAIT_MS: Final = 1
 class LocalServices:
     """The broker components that commands can inspect."""
 
-    services: Services
+    services: BrokerServices
     reactor: Reactor
     timers: TimerWheel
     dispatcher: Dispatcher

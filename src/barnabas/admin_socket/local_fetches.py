@@ -22,7 +22,7 @@ from barnabas.timing.purgatory import DelayedOperation
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 _CLIENTS_MAX: Final = 25
 _RECORDING_US: Final = 30_000_000
@@ -31,7 +31,7 @@ _RECORDING_US: Final = 30_000_000
 class _Completions:
     """Records why each recent client's last parked fetch completed, for 30 s after a `fetches` command."""
 
-    def __init__(self, services: Services) -> None:
+    def __init__(self, services: BrokerServices) -> None:
         self._services = services
         self.until_us = 0
         self.latest: dict[str, tuple[FetchReason, int, int]] = {}
@@ -156,7 +156,7 @@ def _cause(partition: Partition, offset: int, isolation: FetchIsolation) -> str:
     return "replicas" if offset < partition.log.log_end_offset else "records"
 
 
-def _describe(services: Services, fetch: DelayedOperation, wait: _Wait, topic: str) -> dict[str, Any]:
+def _describe(services: BrokerServices, fetch: DelayedOperation, wait: _Wait, topic: str) -> dict[str, Any]:
     """Describe a parked fetch. Its most lagging partition gives the reason for the wait."""
     params, shown, cause, largest_lag = wait.params, None, "records", -1
     for request in wait.requested:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.coordinator.groups.shard import GroupShard
     from barnabas.handlers.refusals import Source, Streak
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 _OVERFLOW_MS: Final = 600_000
 """For this long after the fetch history was full, a missing fetch proves nothing."""
@@ -70,7 +70,7 @@ def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
     yield from with_coordinator(local, shard, group_id, result)
 
 
-def _coordinator_hang(services: Services, shard: GroupShard | None, group_id: str) -> str | None:
+def _coordinator_hang(services: BrokerServices, shard: GroupShard | None, group_id: str) -> str | None:
     """Describe the hung sync for which this broker withholds the responses about a group, if any."""
     if services.made_groups is None:
         return None
@@ -81,7 +81,7 @@ def _coordinator_hang(services: Services, shard: GroupShard | None, group_id: st
     return next(filter(None, (_hang_of(services, *key) for key in keys)), None)
 
 
-def _hang_of(services: Services, topic: str, number: int) -> str | None:
+def _hang_of(services: BrokerServices, topic: str, number: int) -> str | None:
     """Describe the hung sync for which records of a partition that this broker leads wait, if any."""
     partition = services.replicas.partitions.by_name.get((topic, number))
     if partition is None or not partition.is_leader or partition.log.durability.held is None:
@@ -143,12 +143,12 @@ def sought_groups(local: LocalServices, _: Mapping[str, Any]) -> list[str]:
     return sorted({source.group for source in refusals.lookups if (source.client_id, source.host) in refused})
 
 
-def present(services: Services) -> Row:
+def present(services: BrokerServices) -> Row:
     """Return the wall time, and its distance from the monotonic time, which changes when the clock steps."""
     return {"now_ms": services.clock.wall_ms(), "to_wall_ms": _to_wall_ms(services)}
 
 
-def max_delays(services: Services) -> str:
+def max_delays(services: BrokerServices) -> str:
     return str(services.controller.broker_configs().value(group_delays.SETTING)[0] or "")
 
 
@@ -159,7 +159,7 @@ def ends_of(local: LocalServices, topic: str, number: int) -> Row:
     return row if notice is None else row | {"hung_sync": notice}
 
 
-def has_all_fetches(services: Services) -> bool:
+def has_all_fetches(services: BrokerServices) -> bool:
     overflow_ms = services.fetch_history.overflow_ms
     return overflow_ms is None or services.clock.monotonic_ms() - overflow_ms > _OVERFLOW_MS
 
@@ -173,7 +173,7 @@ def json_document(fields: Row, **arrays: Iterator[object]) -> Iterator[bytes]:
     yield b"}"
 
 
-def group_shards(services: Services) -> list[GroupShard]:
+def group_shards(services: BrokerServices) -> list[GroupShard]:
     return list(services.made_groups.active_shards()) if services.made_groups else []
 
 
@@ -181,7 +181,7 @@ def _host(peer_host: str) -> str:
     return f"/{java_host(peer_host)}"
 
 
-def _to_wall_ms(services: Services) -> int:
+def _to_wall_ms(services: BrokerServices) -> int:
     return services.clock.wall_ms() - services.clock.monotonic_ms()
 
 
@@ -204,7 +204,7 @@ def _awaited(group: object, timeline: Timeline) -> Row:
     return {"awaited": awaited, "state_since_ms": since_ms, "session_timeout_ms": timeout_ms}
 
 
-def _silent(services: Services, shard: GroupShard, group_id: str) -> Iterator[tuple[str, int, int]]:
+def _silent(services: BrokerServices, shard: GroupShard, group_id: str) -> Iterator[tuple[str, int, int]]:
     """Yield the id, last heartbeat and session timeout of each member that has sent none for a while."""
     group, now_ms = shard.groups[group_id], services.clock.monotonic_ms()
     sessions: Iterable[tuple[str, int | None, int]] = ()
@@ -260,7 +260,7 @@ def _commit_ms(timeline: Timeline, timestamp_ms: int, trail: list[tuple[int, int
     return timeline.steady_of(timestamp_ms)
 
 
-def note_parked(services: Services, clients: Clients) -> Iterator[None]:
+def note_parked(services: BrokerServices, clients: Clients) -> Iterator[None]:
     """Add the fetches that still wait to the history, which otherwise has only responses."""
     for fetch in services.replicas.fetch_purgatory.owned():
         yield None
@@ -276,7 +276,7 @@ def note_parked(services: Services, clients: Clients) -> Iterator[None]:
 
 
 def _count_namesakes(
-    services: Services,
+    services: BrokerServices,
     group_id: str,
     clients: Clients,
     topics: set[str],
@@ -295,7 +295,7 @@ def _count_namesakes(
 
 
 def reader_rows(
-    services: Services, clients: Clients, topics: set[str], asked_for_group: Mapping[str, bool]
+    services: BrokerServices, clients: Clients, topics: set[str], asked_for_group: Mapping[str, bool]
 ) -> Iterator[Row]:
     to_wall_ms = _to_wall_ms(services)
     for connection, fetcher in list(services.fetch_history.fetchers.items()):
@@ -338,7 +338,7 @@ def reader_rows(
                 } | optional
 
 
-def streak_row(services: Services, source: Source, streak: Streak, connections: set[str]) -> Row:
+def streak_row(services: BrokerServices, source: Source, streak: Streak, connections: set[str]) -> Row:
     to_wall_ms = _to_wall_ms(services)
     return {
         "connection": source.connection,
@@ -366,7 +366,7 @@ def _refusal_rows(
 
 
 def refusal_row(
-    services: Services, key: tuple[Source, int, str, str], streak: Streak, connections: set[str]
+    services: BrokerServices, key: tuple[Source, int, str, str], streak: Streak, connections: set[str]
 ) -> Row:
     source, api_key, error, topic = key
     return streak_row(services, source, streak, connections) | {
@@ -391,7 +391,7 @@ def _partition_rows(local: LocalServices, group_id: str, topics: set[str]) -> It
                 } | ends_of(local, topic.name, number)
 
 
-def share_row(services: Services, group_id: str, key: tuple[bytes, int]) -> Row | None:
+def share_row(services: BrokerServices, group_id: str, key: tuple[bytes, int]) -> Row | None:
     share = services.made_shares.service.loaded(group_id, key) if services.made_shares else None
     if share is None or share.state is None:
         return None

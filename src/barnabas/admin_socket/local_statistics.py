@@ -76,7 +76,7 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
 
 def _overall(local: LocalServices) -> dict[str, object]:
     services = local.services
-    controller = services.controller
+    metadata_log = None if services.replication else services.own_controller.log
     fast_path, metering = local.dispatcher.fast_path, local.dispatcher.metering
     cleaner = services.logs.cleaner
     return {
@@ -111,13 +111,13 @@ def _overall(local: LocalServices) -> dict[str, object]:
         },
         "log_directories": [[directory.path, directory.online] for directory in services.logs.directories],
         "disk_space": local.disk_space(),
-        "last_backup_s": None if services.replication else last_backup_s(controller.log.log.directory),
+        "last_backup_s": None if metadata_log is None else last_backup_s(metadata_log.log.directory),
         "certificate_expiry_s": {
             name: min(certificate.not_after for certificate in tls.chain).timestamp()
             for name, tls in local.tls.items()
             if tls.chain
         },
-        "metadata_log": {} if services.replication else plain_value(controller.log.statistics()),
+        "metadata_log": {} if metadata_log is None else plain_value(metadata_log.statistics()),
         "replication": services.replication.statistics() if services.replication else None,
         "brokers": {
             "active": sum(not broker.fenced for broker in services.image.brokers.values()),

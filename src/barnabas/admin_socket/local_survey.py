@@ -30,7 +30,7 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 _WAIT_MS_MAX: Final = 5000
 """For a disk or another broker. What has not arrived by then is left out."""
@@ -159,7 +159,7 @@ def survey_records(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     yield encode_json(rows)
 
 
-def _wait(services: Services, tasks: Sequence[Steps[None]]) -> Iterator[bytes]:
+def _wait(services: BrokerServices, tasks: Sequence[Steps[None]]) -> Iterator[bytes]:
     """Run tasks side by side, until all have ended or the time is up. Raise the first one's error."""
     outcomes: list[Exception | None] = []
 
@@ -180,7 +180,7 @@ def _wait(services: Services, tasks: Sequence[Steps[None]]) -> Iterator[bytes]:
         raise failure
 
 
-def _describe(services: Services, shard: GroupShard, row: Row) -> Steps[None]:
+def _describe(services: BrokerServices, shard: GroupShard, row: Row) -> Steps[None]:
     """Add the response that a client would get if it described the group. Rare kinds load on use."""
     name = row["group"]
     if (group := shard.groups.get(name)) is None:
@@ -214,7 +214,7 @@ def _describe(services: Services, shard: GroupShard, row: Row) -> Steps[None]:
     row["described"] = encoded.hex()
 
 
-def _share_rows(services: Services, group: ShareGroup) -> Steps[list[object]]:
+def _share_rows(services: BrokerServices, group: ShareGroup) -> Steps[list[object]]:
     from barnabas.handlers.api.api_90_describe_share_group_offsets import describe_topic  # noqa: PLC0415
 
     rows: list[object] = []
@@ -228,7 +228,7 @@ def _share_rows(services: Services, group: ShareGroup) -> Steps[list[object]]:
     return rows
 
 
-def _ask_leader(services: Services, leader: int, rows: Sequence[Row]) -> Steps[None]:
+def _ask_leader(services: BrokerServices, leader: int, rows: Sequence[Row]) -> Steps[None]:
     """Add the offsets of partitions from their leader."""
     if services.peers is None:
         return

@@ -17,7 +17,7 @@ from barnabas.storage.partition_metadata import FILE_NAME as TOPIC_ID_FILE
 from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.replica.partition import Partition
 
 TRAILS_MAX: Final = 20_000
@@ -108,7 +108,9 @@ class ProgressSampler:
         began_ms: when sampling began.
     """
 
-    def __init__(self, services: Services, call_later: Callable[[int, Callable[[], None]], object]) -> None:
+    def __init__(
+        self, services: BrokerServices, call_later: Callable[[int, Callable[[], None]], object]
+    ) -> None:
         self._services = services
         self._call_later = call_later
         self._trails_due_ms = 0

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 
-def transaction_statistics(services: Services) -> Iterator[bytes]:
+def transaction_statistics(services: BrokerServices) -> Iterator[bytes]:
     """Yield the transaction statistics as JSON, or null if the coordinator has not been used yet."""
     transactions = services.made_transactions
     if transactions is None:

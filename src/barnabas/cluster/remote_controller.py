@@ -82,6 +82,10 @@ class RemoteController:
     def metadata_offset(self) -> int:
         return self.observer.end_offset - 1
 
+    @property
+    def kraft_version(self) -> int:
+        return self.observer.kraft_version
+
     def broker_configs(self) -> BrokerConfigs:
         kind = ConfigResourceType.BROKER
         own = self.image.config(kind, str(self._settings.node_id))

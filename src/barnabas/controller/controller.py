@@ -133,6 +133,10 @@ class Controller:
         return self._log.end_offset - 1
 
     @property
+    def kraft_version(self) -> int:
+        return self._log.quorum.kraft_version
+
+    @property
     def log(self) -> MetadataLog:
         return self._log
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from barnabas.config.definitions import BrokerConfigs
+    from barnabas.controller.config_changes import ResourceAlteration, ResourceResult
     from barnabas.controller.topic_changes import TopicCreation, TopicCreationResult
     from barnabas.metadata.image import MetadataDelta, MetadataImage
 
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
 class MetadataSource(Protocol):
     """The interface of a broker's controller, embedded or remote. `Controller` documents the members.
 
-    With a remote quorum, a change reaches the image only after its call has returned.
+    With a remote quorum, a change reaches the image only after its call has returned. Config changes are
+    then only validated, because `handlers/forwarding.py` forwards them.
     """
 
     image: MetadataImage
@@ -26,11 +28,24 @@ class MetadataSource(Protocol):
     @property
     def metadata_offset(self) -> int: ...
 
+    @property
+    def kraft_version(self) -> int: ...
+
     def broker_configs(self) -> BrokerConfigs: ...
 
     def subscribe(self, subscriber: Callable[[MetadataDelta, MetadataImage], None]) -> None: ...
 
+    def default_partitions(self) -> int: ...
+
     def create_topics(self, creations: Sequence[TopicCreation]) -> list[TopicCreationResult]: ...
+
+    def alter_configs(
+        self, resources: Sequence[ResourceAlteration], *, validate_only: bool = False
+    ) -> list[ResourceResult]: ...
+
+    def incremental_alter_configs(
+        self, resources: Sequence[ResourceAlteration], *, validate_only: bool = False
+    ) -> list[ResourceResult]: ...
 
     def allocate_producer_ids(self) -> range: ...
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from barnabas.base import limits
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.net.pipeline import REQUESTS_MAX
 from barnabas.protocol.frames import RequestHeader
 from barnabas.protocol.structures import Message
@@ -99,7 +99,7 @@ def _replaced(struct: Any, name: str, entries: list[Any]) -> Any:
     return copy
 
 
-class _ChunkContext(RequestContext):
+class _ChunkContext(NodeContext):
     """The request context of one chunk, which keeps the response instead of sending it.
 
     Attributes:
@@ -110,7 +110,7 @@ class _ChunkContext(RequestContext):
 
     is_whole = False
 
-    def __init__(self, whole: RequestContext) -> None:
+    def __init__(self, whole: NodeContext) -> None:
         header = RequestHeader(whole.spec.key, whole.api_version, whole.correlation_id, whole.client_id, 0)
         super().__init__(whole.services, whole.connection, whole.served, header, whole.received_us)
         self._resume: list[Callable[[None], None]] = []
@@ -154,7 +154,7 @@ class _ChunkContext(RequestContext):
         self._complete(None)
 
 
-def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunking) -> Steps[None]:
+def serve_in_chunks(context: NodeContext, request: Message, chunking: Chunking) -> Steps[None]:
     route, version = context.served.route, context.api_version
     if route.check_whole is not None:
         route.check_whole(context, request)
@@ -181,7 +181,7 @@ def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunkin
         context.respond_nothing()
 
 
-def respond_in_parts(context: RequestContext, parts: Iterable[Message], array: str) -> Steps[None]:
+def respond_in_parts(context: NodeContext, parts: Iterable[Message], array: str) -> Steps[None]:
     """Send one response with the entries in the `array` of all `parts`, which must be small and at least one.
 
     For a list of the broker's state: only its bytes are kept, and they count as the connection's memory.

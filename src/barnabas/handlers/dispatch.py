@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
 from barnabas.base.limits import INLINE_ENTRIES_MAX, KEPT_NAME_CHARS_MAX, REFUSED_ENTRIES_MAX
@@ -17,13 +17,20 @@ from barnabas.fetch.session_cache import closes_session
 from barnabas.handlers import fast_path
 from barnabas.handlers.api import api_18_api_versions
 from barnabas.handlers.chunks import serve_in_chunks
-from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
+from barnabas.handlers.request import (
+    DECODED_FACTOR,
+    ENTRY_BYTES,
+    UNCOUNTED_BYTES_MAX,
+    NodeContext,
+    RequestContext,
+    Services_co,
+)
 from barnabas.handlers.request_log import RequestLogEntry
 from barnabas.handlers.request_times import RequestTimesStatistics
 from barnabas.handlers.routes import ROUTES, Handle, Route
 from barnabas.handlers.seats import Seats
 from barnabas.handlers.served_version import ServedVersion
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import frames, messages, schema
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, in_thread
@@ -55,8 +62,8 @@ _BULKY_BYTES_MIN = 1280 * 1024
 _BULKY_CHUNK_SIZE = 16
 
 
-class Dispatcher:
-    """Receives the requests of a broker's listeners and passes each to its API's handler.
+class Dispatcher(Generic[Services_co]):
+    """Receives the requests of a node's listeners and passes each to its API's handler.
 
     Attributes:
         services: set before the first request. The listeners are bound earlier, because the broker registers
@@ -82,7 +89,7 @@ class Dispatcher:
         "services",
     )
 
-    services: Services
+    services: Services_co
 
     def __init__(
         self,
@@ -100,7 +107,7 @@ class Dispatcher:
             steps: spreads long requests over loop iterations; without it they run at once.
         """
         self._routes = routes
-        self._make_context: Callable[..., RequestContext] = RequestContext
+        self._make_context: Callable[..., RequestContext[Any]] = RequestContext
         self._steps = steps
         self.listener_principals: Mapping[str, str] = {}
         self._complete_parked_fetches = complete_parked_fetches
@@ -239,7 +246,8 @@ class Dispatcher:
                 return
             if not closes_session(request):
                 return
-        self.services.fetches.complete_parked_fetches(connection)
+        if isinstance(self.services, BrokerServices):
+            self.services.fetches.complete_parked_fetches(connection)
 
 
 def _why_not_served(route: Route, api_version: int) -> str:
@@ -251,7 +259,7 @@ def _why_not_served(route: Route, api_version: int) -> str:
     return why
 
 
-def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: int) -> None:
+def decode_and_serve(context: NodeContext, frame: memoryview, body_offset: int) -> None:
     """Decode a request and call its handler in Python, without the C fast path.
 
     Raises:
@@ -287,7 +295,7 @@ def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:
     return min(DECODED_FACTOR * frame_bytes, frame_bytes + ENTRY_BYTES * entries_max)
 
 
-def _serve(context: RequestContext, request: messages.Message, size_bytes: int) -> None:
+def _serve(context: NodeContext, request: messages.Message, size_bytes: int) -> None:
     request_log = context.services.request_log
     if request_log.on:
         context.log_entry = RequestLogEntry(request_log, request, context.api_version)
@@ -300,7 +308,7 @@ def _serve(context: RequestContext, request: messages.Message, size_bytes: int) 
         context.serve(request)
 
 
-def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -> Steps[None]:
+def _serve_large(context: NodeContext, frame: memoryview, body_offset: int) -> Steps[None]:
     """Decode a request on a worker thread and serve it, or reject it if it exceeds its API's size limits."""
     route = context.served.route
     bound, version = route.bound, context.api_version

@@ -12,7 +12,7 @@ from barnabas.fetch.fast_fetch import FastFetches
 from barnabas.handlers.fast_commits import FastCommits
 from barnabas.handlers.fast_produce import FastProduces, PythonPath
 from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.grants import Decline
 
@@ -36,7 +36,9 @@ class FastPath:
         run_decompression: runs work on other threads.
     """
 
-    def __init__(self, services: Services, python_path: PythonPath, run_decompression: RunBlocking) -> None:
+    def __init__(
+        self, services: BrokerServices, python_path: PythonPath, run_decompression: RunBlocking
+    ) -> None:
         native = services.extension
         self.produces = FastProduces(native, services, python_path, run_decompression)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]

@@ -23,7 +23,7 @@ from barnabas.base.limits import POSTPONED_BATCH_BYTES_MIN
 from barnabas.handlers.decompression import Decompression, Summaries
 from barnabas.handlers.pipeline import pipeline_if_safe
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 from barnabas.replica.fast_results import Appended, FirstBatches, Postponed
 from barnabas.replica.grants import Decline
@@ -58,7 +58,7 @@ class FastProduces:
     def __init__(
         self,
         native: Extension,
-        services: Services,
+        services: BrokerServices,
         python_path: PythonPath,
         run_decompression: RunBlocking,
     ) -> None:

@@ -9,7 +9,7 @@ from copy import copy
 from typing import Any
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.net.contracts import Part
 from barnabas.protocol.frames import RequestHeader
 from barnabas.protocol.structures import Message
@@ -17,8 +17,8 @@ from barnabas.timing.steps import Steps
 
 Amend = Callable[[Any], Steps[None] | None]
 """Changes the handler's response before it is sent, in steps if that can take long."""
-Guard = Callable[[RequestContext, Any], Amend | None]
-Verdict = Callable[[RequestContext, Any], ApiError | None]
+Guard = Callable[[NodeContext, Any], Amend | None]
+Verdict = Callable[[NodeContext, Any], ApiError | None]
 """Returns why an entry of a request is rejected; None if it is not."""
 
 
@@ -26,7 +26,7 @@ class RejectedError(Exception):
     """Raised by an ACL or quota check that rejects a whole request. The argument is the response."""
 
 
-def serve_guarded(context: RequestContext, request: Message, guards: Sequence[Guard]) -> Message | None:
+def serve_guarded(context: NodeContext, request: Message, guards: Sequence[Guard]) -> Message | None:
     """Run the ACL and quota checks in order, then the handler; the checks may amend its response.
 
     Returns None if the response is sent through the context.
@@ -56,7 +56,7 @@ def each(
             the handler runs even if no entry is left.
     """
 
-    def guard(context: RequestContext, request: Any) -> Amend | None:
+    def guard(context: NodeContext, request: Any) -> Amend | None:
         kept, results = [], []
         for entry in getattr(request, requested) or ():
             error = verdict(context, entry)
@@ -85,14 +85,14 @@ def each(
     return guard
 
 
-class _AmendedContext(RequestContext):
+class _AmendedContext(NodeContext):
     """A request context that lets the ACL and quota checks amend the response, last check first."""
 
     __slots__ = ("_amends", "_outer")
 
     is_whole = False
 
-    def __init__(self, outer: RequestContext, amends: Sequence[Amend]) -> None:
+    def __init__(self, outer: NodeContext, amends: Sequence[Amend]) -> None:
         header = RequestHeader(outer.spec.key, outer.api_version, outer.correlation_id, outer.client_id, 0)
         super().__init__(outer.services, outer.connection, outer.served, header, outer.received_us)
         self.log_entry = outer.log_entry

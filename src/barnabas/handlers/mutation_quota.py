@@ -6,19 +6,19 @@ from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.guards import Amend, Guard, each
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.quotas.entities import MUTATION
 from barnabas.timing.token_bucket import Bucket
 
 
-def _bucket(context: RequestContext) -> Bucket | None:
+def _bucket(context: NodeContext) -> Bucket | None:
     assert context.services.quotas is not None
     return context.services.quotas.of(context.principal, context.client_id).get(MUTATION)
 
 
 def affordable(
-    context: RequestContext, names: list[str], partitions: Mapping[str, int] | None = None
+    context: NodeContext, names: list[str], partitions: Mapping[str, int] | None = None
 ) -> list[str]:
     """Return the prefix of `names` that the mutation quota lets the client auto-create, and charge for it.
 
@@ -34,7 +34,7 @@ def affordable(
     return names
 
 
-def _report(context: RequestContext, _: Any) -> Amend | None:
+def _report(context: NodeContext, _: Any) -> Amend | None:
     bucket, clock = _bucket(context), context.services.clock
     if bucket is None:
         return None
@@ -53,15 +53,15 @@ class _Charge:
     requested: str
     returned: str
     strict_from: int
-    cost: Callable[[RequestContext, Any], tuple[str, int]]
+    cost: Callable[[NodeContext, Any], tuple[str, int]]
 
-    def __call__(self, context: RequestContext, request: Any) -> Amend | None:
+    def __call__(self, context: NodeContext, request: Any) -> Amend | None:
         bucket, now_ms = _bucket(context), context.services.clock.monotonic_ms
         if bucket is None or getattr(request, "validate_only", False):
             return None
         charged: dict[str, int] = {}
 
-        def verdict(_: RequestContext, entry: Any) -> ApiError | None:
+        def verdict(_: NodeContext, entry: Any) -> ApiError | None:
             name, partitions = self.cost(context, entry)
             if partitions <= 0 or name in charged:
                 return None
@@ -84,19 +84,19 @@ class _Charge:
         return amend
 
 
-def _created(context: RequestContext, topic: Any) -> tuple[str, int]:
+def _created(context: NodeContext, topic: Any) -> tuple[str, int]:
     if topic.name in context.services.image.topics:
         return topic.name, 0
     count = len(topic.assignments) or topic.num_partitions
     return topic.name, context.services.controller.default_partitions() if count == -1 else count
 
 
-def _added(context: RequestContext, topic: Any) -> tuple[str, int]:
+def _added(context: NodeContext, topic: Any) -> tuple[str, int]:
     known = context.services.image.topics.get(topic.name)
     return topic.name, 0 if known is None else topic.count - len(known.partitions)
 
 
-def _deleted(context: RequestContext, topic: Any) -> tuple[str, int]:
+def _deleted(context: NodeContext, topic: Any) -> tuple[str, int]:
     image = context.services.image
     name = topic if isinstance(topic, str) else topic.name
     known = image.topics_by_id.get(topic.topic_id) if name is None else image.topics.get(name)

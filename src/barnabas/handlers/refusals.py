@@ -15,7 +15,7 @@ from barnabas.base.limits import KEPT_NAME_CHARS_MAX, kept_key
 from barnabas.protocol.api_keys import ApiKey
 
 if TYPE_CHECKING:
-    from barnabas.handlers.request import RequestContext
+    from barnabas.handlers.request import NodeContext
 
 ENTRIES_MAX: Final = 2000
 """Of each table. An entry takes under 1 KiB with ordinary names, and 5 KiB with the longest."""
@@ -73,17 +73,17 @@ class Refusals:
         self.errors: OrderedDict[tuple[Source, int, str, str], Streak] = OrderedDict()
         self.lookups: OrderedDict[Source, Streak] = OrderedDict()
 
-    def note_lookup(self, context: RequestContext, group_id: str) -> None:
+    def note_lookup(self, context: NodeContext, group_id: str) -> None:
         _extend(self.lookups, _source(context, group_id), context.received_us // 1000)
 
-    def note_throttle(self, context: RequestContext, throttle_ms: int) -> None:
+    def note_throttle(self, context: NodeContext, throttle_ms: int) -> None:
         if context.spec.key == ApiKey.FETCH or context.spec.key in MEMBER_APIS:
             key = (_source(context, getattr(context, "group_id", "")), context.spec.key, THROTTLED, "")
             _extend(self.errors, key, context.received_us // 1000).last_ms += throttle_ms
 
     def note(
         self,
-        context: RequestContext,
+        context: NodeContext,
         code: int,
         *,
         group_id: str | None = "",
@@ -104,7 +104,7 @@ class Refusals:
         elif partition >= 0:
             streak.offsets[partition] = offset
 
-    def note_response(self, context: RequestContext, response: Any) -> None:
+    def note_response(self, context: NodeContext, response: Any) -> None:
         """Note the errors in a response of one of MEMBER_APIS, or of Fetch."""
         if context.served.is_commit:  # the most frequent by far
             for topic in response.topics:
@@ -116,7 +116,7 @@ class Refusals:
             for result in getattr(response, "groups", ())[:1] or (response,):
                 self._note_errors(context, result)
 
-    def _note_errors(self, context: RequestContext, result: Any) -> None:
+    def _note_errors(self, context: NodeContext, result: Any) -> None:
         group_id = getattr(result, "group_id", None) or getattr(context, "group_id", "")
         code = getattr(result, "error_code", 0)
         if code and code != ErrorCode.MEMBER_ID_REQUIRED:
@@ -136,7 +136,7 @@ class Refusals:
             self.note(context, code, group_id=group_id, topic=name, partition=number)
 
 
-def _source(context: RequestContext, group_id: str | None) -> Source:
+def _source(context: NodeContext, group_id: str | None) -> Source:
     connection = context.connection
     client_id = context.client_id[:KEPT_NAME_CHARS_MAX]
     return Source(connection.id, client_id, connection.peer_host, kept_key(group_id or ""))

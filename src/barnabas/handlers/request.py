@@ -8,7 +8,7 @@ import logging
 from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Generic, TypeAlias
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
@@ -25,13 +25,22 @@ from barnabas.system.region import FileSlice
 from barnabas.timing.steps import Steps, in_thread
 
 if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
     from barnabas.fetch.context import FetchQuota
     from barnabas.handlers.request_log import RequestLogEntry
     from barnabas.handlers.served_version import ServedVersion
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices, NodeServices
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol.messages import ApiSpec, Message
     from barnabas.replica.fetch import FetchPartition
+
+    # Python 3.11's own TypeVar takes no default, and only the type checker needs one.
+    Services_co = TypeVar("Services_co", bound=NodeServices, default=BrokerServices, covariant=True)
+else:
+    from typing import TypeVar
+
+    Services_co = TypeVar("Services_co", covariant=True)
 
 _log = logging.getLogger(__name__)
 
@@ -53,10 +62,10 @@ def _release_slices(response: Struct) -> None:
             left += found
 
 
-class RequestContext:
+class RequestContext(Generic[Services_co]):
     """One request in flight: its header, connection and timing, and the methods that respond to it.
 
-    Times are monotonic.
+    Its services are a broker's, unless the type says otherwise: see `NodeContext`. Times are monotonic.
 
     Attributes:
         client_id: empty if the client sent none.
@@ -88,7 +97,7 @@ class RequestContext:
 
     def __init__(
         self,
-        services: "Services",
+        services: Services_co,
         connection: "ClientConnection",
         served: "ServedVersion",
         header: frames.RequestHeader,
@@ -141,7 +150,7 @@ class RequestContext:
         """Return whether the client has Write on this transactional id. A denial is not logged."""
         return self.allows(Operation.WRITE, Resource.TRANSACTIONAL_ID, transactional_id, quiet=True)
 
-    def admit_follower(self) -> bool:
+    def admit_follower(self: "RequestContext") -> bool:
         """Count this request as a follower's Fetch; return whether the fast path may serve it.
 
         False if the client lacks ClusterAction or a replication throttle is set.
@@ -315,7 +324,7 @@ class RequestContext:
         self.connection.complete_without_response()
         self._is_sent()
 
-    def allow_pipelining(self, *, is_idempotent: bool = False) -> None:
+    def allow_pipelining(self: "RequestContext", *, is_idempotent: bool = False) -> None:
         """Let the connection's next Produce start while this one, already appended, waits to respond."""
         connection = self.connection
         if self.is_whole:
@@ -324,7 +333,9 @@ class RequestContext:
             connection.pipeline.add(self, is_idempotent=is_idempotent)
             connection.show_waiting()
 
-    def leader_endpoints(self, node_ids: Sequence[int]) -> "list[messages.FetchResponseNodeEndpoint]":
+    def leader_endpoints(
+        self: "RequestContext", node_ids: Sequence[int]
+    ) -> "list[messages.FetchResponseNodeEndpoint]":
         """Return these brokers' addresses on the client's listener, for a Fetch response (KIP-951)."""
         return [
             messages.FetchResponseNodeEndpoint(node_id=node_id, host=at.host, port=at.port, rack=at.rack)
@@ -343,3 +354,7 @@ class RequestContext:
             f"{self.spec.name} v{self.api_version} correlation {self.correlation_id} "
             f"client {self.client_id!r} on {self.connection.id}"
         )
+
+
+NodeContext: TypeAlias = RequestContext["NodeServices"]
+"""The context of a request that a dedicated controller may serve too."""

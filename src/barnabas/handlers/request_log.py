@@ -22,7 +22,7 @@ from barnabas.system.features import O_BINARY, O_NONBLOCK
 from barnabas.system.modes import FILE_MODE
 
 if TYPE_CHECKING:
-    from barnabas.handlers.request import RequestContext
+    from barnabas.handlers.request import NodeContext
     from barnabas.protocol.structures import Message
     from barnabas.replica.fetch import FetchOutcome
 
@@ -260,7 +260,7 @@ class RequestLogEntry:
             "partitions": shown,
         }
 
-    def write(self, context: RequestContext, responded_us: int, sent_us: int) -> None:
+    def write(self, context: NodeContext, responded_us: int, sent_us: int) -> None:
         """Write the line of a completed request. The times are those of `request_times.count_request`."""
         connection = context.connection
         parked_us = responded_us if context.parked_us < 0 else context.parked_us

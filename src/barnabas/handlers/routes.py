@@ -19,7 +19,7 @@ from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 
-Handle = Callable[[RequestContext, Any], messages.Message | None]
+Handle = Callable[[RequestContext[Any], Any], messages.Message | None]
 ErrorResponse = Callable[[Any, ApiError, int], messages.Message | None]
 
 
@@ -124,7 +124,7 @@ class Route:
 
     request: type[messages.Message]
     handle: Handle
-    check_whole: Callable[[RequestContext, Any], None] | None
+    check_whole: Callable[[RequestContext[Any], Any], None] | None
     error_response: ErrorResponse
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The components of one broker that handlers use. They are not globals, so brokers can share a process."""
+"""The components of one node that handlers use. They are not globals, so nodes can share a process."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from barnabas.controller.controller import Controller
 from barnabas.fetch.client_limits import note_close
 from barnabas.fetch.history import FetchHistory
 from barnabas.fetch.link_limits import LinkLimits
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from barnabas.base.timeline import Timeline
     from barnabas.cluster.peers import Peers
     from barnabas.cluster.replication import Replication
-    from barnabas.controller.controller import Controller
+    from barnabas.controller.source import MetadataSource
     from barnabas.controller.topic_changes import TopicCreation
     from barnabas.coordinator.groups.coordinator import GroupCoordinator
     from barnabas.coordinator.share.coordinator import ShareGroups
@@ -55,60 +56,39 @@ class HandlerSettings:
 
 
 @dataclass(slots=True, kw_only=True)
-class Services:
-    """The components of one broker that request handlers use.
+class NodeServices:
+    """What every node has, whether it is a broker or a dedicated controller.
 
     Attributes:
-        controller: in a cluster a `RemoteController`, which lacks the methods for forwarded requests.
-        peers, replication: None on a standalone broker.
+        controller: the node's own, or in a cluster the broker's link to the quorum.
         advertised: the address to report to clients, by listener name.
         advertised_apis: the versions that ApiVersions reports, by API key.
         release: the Kafka release that clients are limited to, if any.
         unlimited_listeners: those on which all API versions are served despite `release`.
         authorizer: None allows everything.
         quotas: None until a client quota is set.
-        extension: the C extension; None if Python must serve every request.
-        create_later: under compatibility.strict, creates topics after the response to Metadata.
-        make_groups, make_transactions, make_shares: create `groups`, `transactions` and `shares` on first
-            use.
-        made_groups, made_transactions, made_shares: their results; None until then.
-        timeline: `clock`, with the steps of its wall time.
     """
 
     cluster_id: str
     node_id: int
-    rack: str | None
     clock: Clock
-    timeline: Timeline
     image: MetadataImage
-    controller: Controller
-    replicas: ReplicaManager
-    fetches: FetchService
-    logs: LogManager
-    producer_ids: ProducerIds
-    fetch_sessions: FetchSessionCache
+    controller: MetadataSource
     settings: HandlerSettings
+    advertised: dict[str, Endpoint]
     advertised_apis: Mapping[int, range]
     release: KafkaRelease | None = None
     unlimited_listeners: frozenset[str] = frozenset()
-    advertised: dict[str, Endpoint] = field(default_factory=dict)
     request_log: RequestLog = field(default_factory=RequestLog)
-    fetch_history: FetchHistory = field(default_factory=FetchHistory)
     refusals: Refusals = field(default_factory=Refusals)
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
-    extension: Extension | None = None
-    tiered_statistics: Callable[[], Mapping[str, object]] | None = None
-    create_later: Callable[[list[TopicCreation]], object] | None = None
-    peers: Peers | None = None
-    replication: Replication | None = None
-    make_groups: Callable[[], GroupCoordinator] | None = None
-    made_groups: GroupCoordinator | None = None
-    make_transactions: Callable[[], TransactionCoordinator] | None = None
-    made_transactions: TransactionCoordinator | None = None
-    make_shares: Callable[[], ShareGroups] | None = None
-    made_shares: ShareGroups | None = None
-    link_limits: LinkLimits = field(default_factory=LinkLimits)
+
+    @property
+    def own_controller(self) -> Controller:
+        """The controller in this process. A broker in a cluster has none, and forwards what needs it."""
+        assert isinstance(self.controller, Controller), "a broker in a cluster has no controller of its own"
+        return self.controller
 
     def release_for(self, connection: ClientConnection) -> KafkaRelease | None:
         """Return the Kafka release whose API versions a connection is limited to, or None."""
@@ -122,10 +102,48 @@ class Services:
         return level if self.release is None else self.release.capped_level(name, level)
 
     def connection_gone(self, connection: ClientConnection) -> None:
-        """Cancel a closed connection's waiting requests, and drop its share session state (F31)."""
-        if self.replicas is not None:  # a controller has none
-            self.replicas.connection_gone(connection)
-            self.fetch_history.connection_gone(connection.id)
+        """Cancel a closed connection's waiting requests, and drop what is kept for it (F31)."""
+        raise NotImplementedError
+
+
+@dataclass(slots=True, kw_only=True)
+class BrokerServices(NodeServices):
+    """What only a broker has: logs, replicas and coordinators.
+
+    Attributes:
+        timeline: `clock`, with the steps of its wall time.
+        peers, replication: None on a standalone broker.
+        extension: the C extension; None if Python must serve every request.
+        create_later: under compatibility.strict, creates topics after the response to Metadata.
+        make_groups, make_transactions, make_shares: create `groups`, `transactions` and `shares` on first
+            use.
+        made_groups, made_transactions, made_shares: their results; None until then.
+    """
+
+    rack: str | None
+    timeline: Timeline
+    replicas: ReplicaManager
+    fetches: FetchService
+    logs: LogManager
+    producer_ids: ProducerIds
+    fetch_sessions: FetchSessionCache
+    make_groups: Callable[[], GroupCoordinator]
+    make_transactions: Callable[[], TransactionCoordinator]
+    make_shares: Callable[[], ShareGroups]
+    fetch_history: FetchHistory = field(default_factory=FetchHistory)
+    link_limits: LinkLimits = field(default_factory=LinkLimits)
+    extension: Extension | None = None
+    tiered_statistics: Callable[[], Mapping[str, object]] | None = None
+    create_later: Callable[[list[TopicCreation]], object] | None = None
+    peers: Peers | None = None
+    replication: Replication | None = None
+    made_groups: GroupCoordinator | None = None
+    made_transactions: TransactionCoordinator | None = None
+    made_shares: ShareGroups | None = None
+
+    def connection_gone(self, connection: ClientConnection) -> None:
+        self.replicas.connection_gone(connection)
+        self.fetch_history.connection_gone(connection.id)
         note_close(self.link_limits, connection, self.clock.monotonic_ms())
         self.link_limits.connection_gone(connection.id)
         if self.made_shares is not None:
@@ -135,7 +153,6 @@ class Services:
     def groups(self) -> GroupCoordinator:
         """The group coordinator, which is imported on first use."""
         if self.made_groups is None:
-            assert self.make_groups is not None, "this broker was made without groups"
             self.made_groups = self.make_groups()
         return self.made_groups
 
@@ -143,7 +160,6 @@ class Services:
     def transactions(self) -> TransactionCoordinator:
         """The transaction coordinator, which is imported on first use."""
         if self.made_transactions is None:
-            assert self.make_transactions is not None, "this broker was made without transactions"
             self.made_transactions = self.make_transactions()
         return self.made_transactions
 
@@ -151,6 +167,5 @@ class Services:
     def shares(self) -> ShareGroups:
         """Share sessions and the share coordinator, which are imported on first use."""
         if self.made_shares is None:
-            assert self.make_shares is not None, "this broker was made without share groups"
             self.made_shares = self.make_shares()
         return self.made_shares

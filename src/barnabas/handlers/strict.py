@@ -13,9 +13,9 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.fetch.response import failed_partition
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext, RequestContext
 from barnabas.handlers.routes import ROUTES, Handle, Route
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
@@ -26,7 +26,7 @@ _INSTANCE_ID_BYTES_MAX: Final = 2**15 - 1 - 37  # the member id appends a dash a
 
 
 def create_later(
-    services: Services,
+    services: BrokerServices,
     call_later: Callable[[int, Callable[[], None]], object],
     creations: list[TopicCreation],
 ) -> None:
@@ -97,7 +97,7 @@ def _join_group(handle: Handle, context: RequestContext, request: m.JoinGroupReq
     return handle(context, request)
 
 
-def _controller_write(handle: Handle, context: RequestContext, request: Any) -> m.Message | None:
+def _controller_write(handle: Handle, context: NodeContext, request: Any) -> m.Message | None:
     """Raise REQUEST_TIMED_OUT if an admin request's timeout is not positive; otherwise run its handler.
 
     Apache Kafka's controller does the same, except for a request without entries.

@@ -14,7 +14,7 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from barnabas import native
 from barnabas.admin_socket.local_commands import LocalCommands, LocalServices
@@ -38,7 +38,7 @@ from barnabas.handlers.dispatch import Dispatcher, decode_and_serve
 from barnabas.handlers.fast_path import FastPath
 from barnabas.handlers.request_log import RequestLog
 from barnabas.handlers.routes import ROUTES
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.metadata.formatting import LogDirs
 from barnabas.metadata.image import ConfigResourceType, Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import MetadataError
@@ -83,7 +83,6 @@ from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 
 if TYPE_CHECKING:
-    from barnabas.controller.controller import Controller
     from barnabas.net.tls_context import ListenerTls
     from barnabas.server.role import Role
     from barnabas.server.tiering import Tiering
@@ -199,7 +198,7 @@ class Broker:
         return self._controller.image
 
     @property
-    def services(self) -> Services:
+    def services(self) -> BrokerServices:
         """The components that serve requests. Use them only on the broker's thread, after startup."""
         return self._dispatcher.services
 
@@ -467,14 +466,14 @@ class Broker:
             disk=self._disk,
             metadata_dir=formatted.metadata_dir,
         )
-        self._dispatcher.services = Services(
+        self._dispatcher.services = BrokerServices(
             cluster_id=formatted.cluster_id,
             node_id=settings.node_id,
             rack=settings.text("broker.rack"),
             clock=self._given_clock,
             timeline=self._clock,
             image=self._controller.image,
-            controller=cast("Controller", self._controller),
+            controller=self._controller,
             peers=role.peers,
             replication=role.replication,
             replicas=self._replicas,

@@ -48,7 +48,7 @@ from barnabas.storage.log_manager import LogManager
 from barnabas.system.worker import RunBlocking, run_inline
 
 if TYPE_CHECKING:
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.metadata.image import MetadataDelta
     from barnabas.net.tls_context import ListenerTls
     from barnabas.server.log_moves import LogMoves
@@ -320,7 +320,7 @@ class ClusterMember:
         assert self.replication is not None
         return self.replication.metadata_changed(delta)
 
-    def serve(self, services: Services) -> None:
+    def serve(self, services: BrokerServices) -> None:
         """Start accepting client connections, and run the event loop until the broker is unfenced."""
         del services
         membership = self.controller.membership

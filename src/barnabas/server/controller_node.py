@@ -23,7 +23,7 @@ from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.membership import Membership, leaderless_elections
 from barnabas.controller.metadata_feed import MetadataFeed
 from barnabas.controller.partition_changes import Election
-from barnabas.handlers.controller.dispatch import CONTROLLER_ROUTES, FORWARDED_ROUTES, ControllerDispatcher
+from barnabas.handlers.controller.dispatch import CONTROLLER_ROUTES, FORWARDED_ROUTES
 from barnabas.handlers.controller.memory_connection import MemoryConnection
 from barnabas.handlers.controller.services import ControllerServices
 from barnabas.handlers.dispatch import Dispatcher
@@ -62,7 +62,9 @@ class ControllerNode:
         self._wheel = wheel
         self._is_running = False
         self._opened = ExitStack()
-        self.dispatcher = ControllerDispatcher(routes=CONTROLLER_ROUTES, complete_parked_fetches=False)
+        self.dispatcher: Dispatcher[ControllerServices] = Dispatcher(
+            routes=CONTROLLER_ROUTES, complete_parked_fetches=False
+        )
         self.controller: Controller
         self.services: ControllerServices
 
@@ -121,16 +123,12 @@ class ControllerNode:
     def _serve(self, cluster_id: str, endpoint: Endpoint) -> None:
         settings, controller = self._settings, self.controller
         session_ms = settings.integer("broker.session.timeout.ms")
-        broker_parts: dict[str, Any] = dict.fromkeys(
-            ("replicas", "fetches", "logs", "producer_ids", "fetch_sessions", "rack")
-        )
         strict = strict_routes() if settings.is_strict else {}
         forwarded = {key: strict.get(key, route) for key, route in FORWARDED_ROUTES.items()}
         self.services = ControllerServices(
             cluster_id=cluster_id,
             node_id=settings.node_id,
             clock=self._clock,
-            timeline=self._clock,
             image=controller.image,
             controller=controller,
             settings=configs.handler_settings(settings),
@@ -139,7 +137,6 @@ class ControllerNode:
             members=Membership(controller, self._clock, session_ms),
             feed=MetadataFeed(controller, self._clock, self._wheel),
             forwarded=Dispatcher(routes=forwarded),
-            **broker_parts,
         )
         self.dispatcher.services = self.services.forwarded.services = self.services
         restrict(self.services, [self.dispatcher, self.services.forwarded], settings)

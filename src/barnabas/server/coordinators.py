@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from barnabas.coordinator.groups.coordinator import GroupCoordinator
     from barnabas.coordinator.share.coordinator import ShareGroups
     from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
 
 
 class Coordinators:
@@ -43,7 +43,7 @@ class Coordinators:
         settings: Settings,
         *,
         current_settings: Callable[[], Settings],
-        services: Callable[[], Services],
+        services: Callable[[], BrokerServices],
         controller: MetadataSource,
         replicas: ReplicaManager,
         reactor: Reactor,

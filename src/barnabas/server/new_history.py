@@ -18,7 +18,7 @@ from barnabas.coordinator.groups.coordinator import GroupCoordinator
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.net.reactor import Reactor
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 from barnabas.storage.backup_marks import BackupMark, mark_paths, moment_text
@@ -60,7 +60,7 @@ class NewHistory:
         )
         controller.commit(list(history_records(image, image.brokers[node_id], self._history)))
 
-    def finish(self, services: Services) -> None:
+    def finish(self, services: BrokerServices) -> None:
         """End all sessions, and remove the marks. Raises OSError."""
         self._reactor.hold_connections(True)
         has_ended_all = True

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from barnabas.controller.source import MetadataSource
     from barnabas.fetch.reader import SelectReplica
     from barnabas.handlers.routes import Route
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.metadata.formatting import LogDirs, LogDirsPlan
     from barnabas.metadata.image import MetadataDelta
     from barnabas.replica.replica_manager import ReplicaManager
@@ -84,7 +84,7 @@ class Role(Protocol):
     def watch_replicas(self, logs: LogManager, moves: LogMoves, repair: Callable[[], LogRepair]) -> None:
         """From now on, report where the replicas are, and repair damaged ones from other brokers."""
 
-    def serve(self, services: Services) -> None:
+    def serve(self, services: BrokerServices) -> None:
         """Finish startup. It may run the event loop."""
 
     def metadata_changed(self, delta: MetadataDelta) -> Iterable[tuple[bytes, int]]:

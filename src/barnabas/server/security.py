@@ -13,7 +13,7 @@ from barnabas.config.listeners import ListenerAddress
 from barnabas.config.settings import Settings
 from barnabas.config.value_types import ConfigError
 from barnabas.handlers.dispatch import Dispatcher
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices, NodeServices
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener import Listener
@@ -23,7 +23,7 @@ from barnabas.server.tls_settings import own_or_shared
 from barnabas.system.worker import WorkerPool
 
 if TYPE_CHECKING:
-    from barnabas.handlers.request import RequestContext
+    from barnabas.handlers.request import NodeContext
     from barnabas.handlers.routes import Handle
     from barnabas.protocol.structures import Message
     from barnabas.quotas.clients import ClientQuotas
@@ -41,7 +41,7 @@ class NodeSecurity:
         self._clock = clock
         self._workers = WorkerPool(reactor.call_soon_threadsafe, name="barnabas-login")
         self._ticket_workers = WorkerPool(reactor.call_soon_threadsafe, name="barnabas-kerberos")
-        self._services: Services | None = None
+        self._services: BrokerServices | None = None
 
     def handler(self, address: ListenerAddress, inner: ConnectionHandler) -> ConnectionHandler:
         """Return `inner` wrapped in the listener's SASL or TLS authentication, if any. Raises ConfigError."""
@@ -143,8 +143,8 @@ def make_quotas(settings: Settings, image: MetadataImage, clock: Clock) -> Clien
 
 
 def restrict(
-    services: Services,
-    dispatchers: Sequence[Dispatcher],
+    services: NodeServices,
+    dispatchers: Sequence[Dispatcher[NodeServices]],
     settings: Settings,
     quotas_changed: Callable[[ClientQuotas], None] = lambda _: None,
 ) -> None:
@@ -159,7 +159,7 @@ def restrict(
         revision = services.image.security.quotas_revision
         services.quotas = services.quotas or make_quotas(settings, services.image, services.clock)
         if services.quotas or services.authorizer:
-            handle = _guarded_handle(services, is_controller=settings.is_controller_only)
+            handle = _guarded_handle(services)
             for dispatcher in dispatchers:
                 dispatcher.guard(handle)
         if services.quotas:
@@ -169,21 +169,21 @@ def restrict(
     services.controller.subscribe(follow)
 
 
-def _guarded_handle(services: Services, *, is_controller: bool) -> Handle:
+def _guarded_handle(services: NodeServices) -> Handle:
     from barnabas.handlers.authorization.rules import CONTROLLER_RULES, RULES
     from barnabas.handlers.guards import serve_guarded
     from barnabas.handlers.mutation_quota import MUTATION_GUARDS
 
-    rules = CONTROLLER_RULES if is_controller else RULES
+    rules = RULES if isinstance(services, BrokerServices) else CONTROLLER_RULES
     table = {int(key): rule if services.authorizer else () for key, rule in rules.items()}
     if services.quotas is not None:
         table |= {key: table[key] + guards for key, guards in MUTATION_GUARDS.items()}
-    if services.peers is not None:
+    if isinstance(services, BrokerServices) and services.peers is not None:
         from barnabas.handlers.forwarding import FORWARDED
 
         table |= dict.fromkeys(FORWARDED, ())  # the controller checks them
 
-    def handle(context: RequestContext, request: Message) -> Message | None:
+    def handle(context: NodeContext, request: Message) -> Message | None:
         route = context.served.route
         guards = table[route.spec.key]
         return serve_guarded(context, request, guards) if guards else route.handle(context, request)

@@ -21,7 +21,7 @@ from barnabas.coordinator.share.state import ShareKey, StateConfig, StateShard
 from barnabas.fetch.share.dead_letters import DeadLetterQueues
 from barnabas.fetch.share.partition import ShareContext
 from barnabas.fetch.share.service import ShareService
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.structures import Message
@@ -35,7 +35,7 @@ _log = logging.getLogger(__name__)
 
 def make_share_groups(
     settings: Settings,
-    services: Services,
+    services: BrokerServices,
     *,
     wheel: TimerWheel,
     call_soon: Callable[[Callable[[], None]], None],
@@ -128,7 +128,7 @@ def _prune(replicas: ReplicaManager, number: int, offset: int) -> None:
         )
 
 
-def _config_of(services: Services, group_id: str) -> ShareGroupConfig:
+def _config_of(services: BrokerServices, group_id: str) -> ShareGroupConfig:
     share = services.groups.config_of(group_id).share
     if share.dead_letter_topic and services.feature_level("share.version") < 2:
         return replace(share, dead_letter_topic="")

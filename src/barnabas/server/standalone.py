@@ -32,7 +32,7 @@ from barnabas.system.worker import RunBlocking
 from barnabas.timing.steps import StepRunner
 
 if TYPE_CHECKING:
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.metadata.image import MetadataDelta
     from barnabas.replica.replica_manager import ReplicaManager
     from barnabas.server.log_moves import LogMoves
@@ -174,7 +174,7 @@ class Standalone:
         self.controller.before_new_partitions = replicas.partitions.release_names
         replicas.partitions.directory_ids = frozenset(formatted.directory_ids.values())
 
-    def serve(self, services: Services) -> None:
+    def serve(self, services: BrokerServices) -> None:
         if self._new_history is not None:
             self._new_history.finish(services)
 

@@ -10,7 +10,7 @@ from barnabas.base.entropy import Entropy
 from barnabas.base.retries import next_backoff
 from barnabas.config.definitions import ConfigError
 from barnabas.config.settings import Settings
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.metadata.image import MetadataDelta
 from barnabas.metadata.takeover import tiered_topics
 from barnabas.net.reactor import Reactor
@@ -61,7 +61,7 @@ class Tiering:
 
     def __init__(
         self,
-        services: Services,
+        services: BrokerServices,
         current_settings: Callable[[], Settings],
         *,
         reactor: Reactor,

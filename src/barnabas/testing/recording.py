@@ -28,7 +28,7 @@ from barnabas.testing.value_hashes import short_hash, value_hash
 
 if TYPE_CHECKING:
     from barnabas.client.consumer import ConsumedRecord
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.net.contracts import ClientConnection
     from barnabas.protocol.frames import RequestHeader
     from barnabas.protocol.records import Record
@@ -57,7 +57,7 @@ was dropped, the argument is a string that says why.
 """
 
 
-def _topic_id(services: Services, name: str) -> int:
+def _topic_id(services: BrokerServices, name: str) -> int:
     return zlib.crc32(topic.topic_id) if (topic := services.image.topics.get(name)) else 0
 
 
@@ -119,7 +119,7 @@ class Recorder:
 
     def note_request(
         self,
-        services: Services,
+        services: BrokerServices,
         header: RequestHeader,
         request: Any,
         number: int,
@@ -151,7 +151,7 @@ class Recorder:
         return event
 
     def batches(
-        self, services: Services, client: str, request: Any, connection: ClientConnection
+        self, services: BrokerServices, client: str, request: Any, connection: ClientConnection
     ) -> Iterator[Event]:
         """Build and yield an event of the kind `stored` for each batch of a Produce request.
 
@@ -184,7 +184,7 @@ class Recorder:
 
     def follow(
         self,
-        services: Services,
+        services: BrokerServices,
         recent: RecentTraffic,
         connection: ClientConnection,
         header: RequestHeader,
@@ -254,7 +254,7 @@ class Recorder:
         return None
 
     def _note_seeks(
-        self, services: Services, client: str, connection: ClientConnection, request: Any
+        self, services: BrokerServices, client: str, connection: ClientConnection, request: Any
     ) -> None:
         """Record a `sought` event for each partition in which a Fetch request shows that the consumer seeked.
 
@@ -268,7 +268,7 @@ class Recorder:
                     place = {"topic": name, "partition": one.partition, "offset": one.fetch_offset}
                     self.write(Event(kind="sought", client=client, **place))
 
-    def _complete(self, services: Services, events: list[Event], response: Any) -> None:
+    def _complete(self, services: BrokerServices, events: list[Event], response: Any) -> None:
         """Write the events of a Produce request or an offset commit, now that its response is known.
 
         An event is written as refused if the response has an error for its partition, or if the response was
@@ -294,7 +294,7 @@ class Recorder:
 
     def _deliver(
         self,
-        services: Services,
+        services: BrokerServices,
         client: str,
         connection: ClientConnection,
         recent: RecentTraffic,

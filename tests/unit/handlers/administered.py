@@ -10,7 +10,7 @@ from barnabas.coordinator.transactions.producer_ids import ProducerIds
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.routes import ROUTES
-from barnabas.handlers.services import HandlerSettings, Services
+from barnabas.handlers.services import BrokerServices, HandlerSettings
 from barnabas.metadata.image import ConfigResourceType, Endpoint
 from barnabas.metadata.topic_configs import LogConfigs
 from barnabas.replica.replica_manager import ReplicaManager
@@ -20,6 +20,7 @@ from barnabas.storage.log_manager import LogManager
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 from tests.support.broker_node import Node
+from tests.support.handler_setup import not_set_up
 
 DIRECTORIES = ("/logs/a", "/logs/b")
 
@@ -32,7 +33,7 @@ COORDINATOR_SETTINGS = (
 )
 
 
-def administered(**static_configs: str) -> Services:
+def administered(**static_configs: str) -> BrokerServices:
     """Return the services of a started broker without topics; underscores in names stand for dots."""
     node, settings = Node(), load_settings(overrides=COORDINATOR_SETTINGS)
     controller = node.start(log_dirs=",".join(DIRECTORIES), **static_configs)
@@ -92,7 +93,7 @@ def administered(**static_configs: str) -> Services:
         controller.subscribe(lambda delta, image: made.metadata_changed())
         return made
 
-    services = Services(
+    services = BrokerServices(
         fetches=FetchService(replicas, clock=node.clock, call_soon=lambda call: None),
         cluster_id="cluster",
         node_id=1,
@@ -110,5 +111,6 @@ def administered(**static_configs: str) -> Services:
         advertised={"PLAINTEXT": Endpoint(name="PLAINTEXT", host="broker.example", port=9092)},
         make_groups=make_groups,
         make_transactions=make_transactions,
+        make_shares=not_set_up,
     )
     return services

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.replica.refused_batches import RefusedBatches
 from tests.support.handler_setup import Peer, services_with
 
@@ -52,10 +52,10 @@ def replicas() -> FakeReplicas:
 
 
 @pytest.fixture
-def services(replicas: FakeReplicas) -> Services:
+def services(replicas: FakeReplicas) -> BrokerServices:
     return services_with(replicas, replicas)
 
 
 @pytest.fixture
-def peer(services: Services) -> Peer:
+def peer(services: BrokerServices) -> Peer:
     return Peer(services)

@@ -1,9 +1,12 @@
 """ApiVersions, Metadata, DescribeCluster, FindCoordinator, InitProducerId."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.controller.controller import Controller
 from barnabas.controller.topic_changes import TopicCreationResult
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import messages
@@ -184,6 +187,7 @@ def test_metadata_looks_a_topic_up_by_name_when_its_id_is_the_null_uuid(peer):
 
 def test_create_topics_rejects_only_the_topic_with_a_duplicate_assignment(peer, services):
     asked = []
+    services.controller = Mock(Controller)
     services.controller.create_topics = lambda creations, validate_only: (
         asked.extend(creations) or [TopicCreationResult(name=creation.name) for creation in creations]
     )

@@ -10,7 +10,7 @@ import pytest
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import TopicCreationResult
 from barnabas.handlers.routes import ROUTES
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.produce import OFFSETS_TOPIC
@@ -23,12 +23,12 @@ FIRST_WITH_IDS = 10
 
 
 @pytest.fixture
-def services() -> Services:
+def services() -> BrokerServices:
     return administered()
 
 
 @pytest.fixture
-def peer(services: Services) -> Peer:
+def peer(services: BrokerServices) -> Peer:
     made = Peer(services)
     topic = m.CreateTopicsRequestCreatableTopic(name=T, num_partitions=3, replication_factor=1)
     assert made.send(m.CreateTopicsRequest(topics=[topic]), 7).topics[0].error_code == 0
@@ -44,7 +44,7 @@ def versions(key: ApiKey) -> list[int]:
 
 @pytest.mark.parametrize("version", versions(ApiKey.FIND_COORDINATOR))
 def test_find_coordinator_creates_the_offsets_topic_and_returns_the_broker(
-    peer: Peer, services: Services, version: int
+    peer: Peer, services: BrokerServices, version: int
 ) -> None:
     batched = version >= 4
     request = m.FindCoordinatorRequest(
@@ -65,7 +65,7 @@ def test_find_coordinator_for_a_share_key_is_invalid_before_version_6(peer: Peer
 
 
 def test_a_failed_offsets_topic_creation_fails_each_request_but_is_logged_only_once(
-    peer: Peer, services: Services, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    peer: Peer, services: BrokerServices, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def refuse(creations: Any) -> list[TopicCreationResult]:
         code = ErrorCode.INVALID_REPLICATION_FACTOR
@@ -80,7 +80,7 @@ def test_a_failed_offsets_topic_creation_fails_each_request_but_is_logged_only_o
 
 @pytest.mark.parametrize("key_type", [0, 1], ids=["group", "transaction"])
 def test_a_storage_error_creating_the_topic_gives_coordinator_not_available(
-    key_type: int, peer: Peer, services: Services, monkeypatch: pytest.MonkeyPatch
+    key_type: int, peer: Peer, services: BrokerServices, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(creations: Any) -> list[TopicCreationResult]:
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, "disk")
@@ -103,7 +103,7 @@ def find(peer: Peer) -> None:
     peer.send(m.FindCoordinatorRequest(coordinator_keys=["g"]), 4)
 
 
-def topic_of(services: Services, version: int, name: str) -> dict[str, Any]:
+def topic_of(services: BrokerServices, version: int, name: str) -> dict[str, Any]:
     """Return the field that identifies a topic in this version: its name or its id."""
     if version < FIRST_WITH_IDS:
         return {"name": name}
@@ -112,7 +112,7 @@ def topic_of(services: Services, version: int, name: str) -> dict[str, Any]:
 
 
 def commit(
-    peer: Peer, services: Services, version: int, asked: dict[str, dict[int, int]], **more: Any
+    peer: Peer, services: BrokerServices, version: int, asked: dict[str, dict[int, int]], **more: Any
 ) -> list[tuple[str, int, int]]:
     """Commit and return (topic, partition, error) for each partition, in response order."""
     topics = [
@@ -137,7 +137,7 @@ def commit(
 
 
 def fetch(
-    peer: Peer, services: Services, version: int, asked: dict[str, list[int]] | None
+    peer: Peer, services: BrokerServices, version: int, asked: dict[str, list[int]] | None
 ) -> dict[tuple[str, int], tuple[int, str, int]]:
     """Fetch and return (offset, metadata, error) of each partition."""
     if version >= 8:
@@ -173,7 +173,7 @@ def fetch(
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_COMMIT))
 def test_a_commit_fails_only_unknown_partitions_and_lists_them_first_in_their_topic(
-    peer: Peer, services: Services, version: int
+    peer: Peer, services: BrokerServices, version: int
 ) -> None:
     find(peer)
     unknown = 100 if version >= FIRST_WITH_IDS else 3
@@ -185,7 +185,7 @@ def test_a_commit_fails_only_unknown_partitions_and_lists_them_first_in_their_to
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_COMMIT))
 def test_a_commit_of_only_unknown_topics_creates_no_group(
-    peer: Peer, services: Services, version: int
+    peer: Peer, services: BrokerServices, version: int
 ) -> None:
     find(peer)
     assert len(commit(peer, services, version, {"none": {0: 1}})) == 1
@@ -194,7 +194,7 @@ def test_a_commit_of_only_unknown_topics_creates_no_group(
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_FETCH))
-def test_offsets_are_fetched_in_every_version(peer: Peer, services: Services, version: int) -> None:
+def test_offsets_are_fetched_in_every_version(peer: Peer, services: BrokerServices, version: int) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5, 1: 6}})
     wanted = {(T, 0): (5, "m", 0), (T, 2): (-1, "", 0)}
@@ -205,7 +205,7 @@ def test_offsets_are_fetched_in_every_version(peer: Peer, services: Services, ve
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_FETCH))
 def test_offset_fetch_of_a_missing_topic_returns_minus_1_and_by_id_also_unknown_topic_id(
-    peer: Peer, services: Services, version: int
+    peer: Peer, services: BrokerServices, version: int
 ) -> None:
     find(peer)
     if version >= FIRST_WITH_IDS:
@@ -214,7 +214,9 @@ def test_offset_fetch_of_a_missing_topic_returns_minus_1_and_by_id_also_unknown_
         assert fetch(peer, services, version, {"none": [0]}) == {("none", 0): (-1, "", 0)}
 
 
-def test_a_multi_group_fetch_has_a_result_per_group_in_request_order(peer: Peer, services: Services) -> None:
+def test_a_multi_group_fetch_has_a_result_per_group_in_request_order(
+    peer: Peer, services: BrokerServices
+) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5}})
     group = m.OffsetFetchRequestOffsetFetchRequestGroup
@@ -225,7 +227,7 @@ def test_a_multi_group_fetch_has_a_result_per_group_in_request_order(peer: Peer,
 
 @pytest.mark.parametrize("version", [1, 2, 8])
 def test_offset_fetch_reports_not_coordinator_per_partition_request_or_group_by_version(
-    peer: Peer, services: Services, version: int
+    peer: Peer, services: BrokerServices, version: int
 ) -> None:
     """There is no coordinator because `__consumer_offsets` has not been created."""
     code = ErrorCode.NOT_COORDINATOR
@@ -243,7 +245,7 @@ def test_offset_fetch_reports_not_coordinator_per_partition_request_or_group_by_
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_COMMIT))
 def test_a_commit_without_coordinator_fails_for_each_partition(
-    peer: Peer, services: Services, version: int
+    peer: Peer, services: BrokerServices, version: int
 ) -> None:
     told = commit(peer, services, version, {T: {0: 1, 9: 1}})
     assert told == [(T, 9, 3), (T, 0, ErrorCode.NOT_COORDINATOR)]
@@ -262,7 +264,9 @@ def delete(peer: Peer, group: str, asked: dict[str, list[int]]) -> Any:
     return peer.send(m.OffsetDeleteRequest(group_id=group, topics=topics), 0)
 
 
-def test_offset_delete_deletes_offsets_and_reports_unknown_partitions(peer: Peer, services: Services) -> None:
+def test_offset_delete_deletes_offsets_and_reports_unknown_partitions(
+    peer: Peer, services: BrokerServices
+) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5, 1: 6}})
     answer = delete(peer, "g", {T: [0, 8], "none": [1]})
@@ -280,7 +284,7 @@ def test_offset_delete_rejects_an_empty_or_unknown_group_id(peer: Peer) -> None:
     assert delete(peer, "none", {T: [0]}).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
-def test_a_recreated_topic_does_not_inherit_offsets(peer: Peer, services: Services) -> None:
+def test_a_recreated_topic_does_not_inherit_offsets(peer: Peer, services: BrokerServices) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5}})
     for shard in services.groups.active_shards():

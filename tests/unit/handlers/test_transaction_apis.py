@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages as m
 from tests.support.handler_setup import Peer
 from tests.support.transactional_producer import GROUP, ID, Producer, T, end_offset, stable_offset
@@ -21,12 +21,12 @@ PRODUCER_FENCED = 90
 
 
 @pytest.fixture
-def services() -> Services:
+def services() -> BrokerServices:
     return administered()
 
 
 @pytest.fixture
-def peer(services: Services) -> Peer:
+def peer(services: BrokerServices) -> Peer:
     made = Peer(services)
     topic = m.CreateTopicsRequestCreatableTopic(name=T, num_partitions=3, replication_factor=1)
     made.send(m.CreateTopicsRequest(topics=[topic]), 7)
@@ -188,7 +188,7 @@ def test_end_txn_returns_the_next_producer_id_and_epoch_from_version_5(
 
 
 def test_write_txn_markers_ends_an_open_transaction_and_advances_the_last_stable_offset(
-    peer: Peer, services: Services, producer: Producer
+    peer: Peer, services: BrokerServices, producer: Producer
 ) -> None:
     assert producer.produce(12, 0) == [0]
     assert stable_offset(services) == 0
@@ -197,7 +197,7 @@ def test_write_txn_markers_ends_an_open_transaction_and_advances_the_last_stable
 
 
 def test_a_kip_890_marker_for_an_open_transaction_is_rejected_without_an_epoch_bump(
-    peer: Peer, services: Services, producer: Producer
+    peer: Peer, services: BrokerServices, producer: Producer
 ) -> None:
     assert producer.produce(12, 0) == [0]
     assert mark(peer, producer, 0, 1, transaction_version=2) == [INVALID_PRODUCER_EPOCH, 0]
@@ -213,7 +213,7 @@ def test_markers_of_a_fenced_producer_or_coordinator_are_refused(peer: Peer, pro
 
 
 def test_a_marker_for_a_stopped_group_coordinator_gets_not_leader_or_follower(
-    peer: Peer, services: Services, producer: Producer
+    peer: Peer, services: BrokerServices, producer: Producer
 ) -> None:
     assert mark(peer, producer, 0, topic=OFFSETS) == [3], "there is no such partition yet"
     peer.send(m.FindCoordinatorRequest(key_type=0, coordinator_keys=[GROUP]), 4)

@@ -14,7 +14,7 @@ from barnabas.admin_socket.explain.request import ExplainedBroker, explain
 from barnabas.admin_socket.explain.transactions import holder_among
 from barnabas.admin_socket.transaction_statistics import transaction_statistics
 from barnabas.base.errors import ErrorCode
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages as m
 from barnabas.replica.produce import OFFSETS_TOPIC
 from tests.support.handler_setup import Peer
@@ -27,12 +27,12 @@ OLD_PRODUCE = 9
 
 
 @pytest.fixture
-def services() -> Services:
+def services() -> BrokerServices:
     return administered()
 
 
 @pytest.fixture
-def peer(services: Services) -> Peer:
+def peer(services: BrokerServices) -> Peer:
     made = Peer(services)
     topic = m.CreateTopicsRequestCreatableTopic(name=T, num_partitions=3, replication_factor=1)
     assert made.send(m.CreateTopicsRequest(topics=[topic]), 7).topics[0].error_code == 0
@@ -311,7 +311,7 @@ def test_kip_664_list_transactions_applies_its_filters(peer, producer, services)
 # Open transactions in fetch explanations
 
 
-def explained(services: Services, **holders: Any) -> Any:
+def explained(services: BrokerServices, **holders: Any) -> Any:
     """Return the transaction step of an explained read_committed fetch, or None."""
     broker = ExplainedBroker(
         image=services.image,

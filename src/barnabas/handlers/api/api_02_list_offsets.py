@@ -19,7 +19,7 @@ from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 from barnabas.protocol.varint import encode_uvarint
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID
@@ -110,7 +110,7 @@ def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
 
 
 def _encode_latest(
-    services: Services, params: ListOffsetsParams, request: messages.ListOffsetsRequest
+    services: BrokerServices, params: ListOffsetsParams, request: messages.ListOffsetsRequest
 ) -> bytes:
     """Return the encoded response body for latest offsets, without building message objects.
 

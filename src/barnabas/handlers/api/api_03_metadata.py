@@ -245,7 +245,7 @@ def _encoded(
         brokers_version = image.brokers_version
         made = topic.encoded.get(key) if topic.encoded_for == brokers_version else None
         if made is None:
-            leaderless = frozenset(unopened(context, topic.topic_id))
+            leaderless = frozenset(unopened(context.services, topic.topic_id))
             made = yield from _encode(context, topic, key[2], leaderless, reachable)
             if image.brokers_version == brokers_version and not leaderless:
                 image.encoded_topic(topic, key, lambda _, made=made: made)  # type: ignore[misc]

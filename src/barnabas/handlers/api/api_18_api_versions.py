@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.features import KRAFT_VERSION
 from barnabas.net.client_information import ClientInformation
 from barnabas.net.contracts import has_socket
@@ -45,7 +45,7 @@ def _is_valid_software_field(text: str) -> bool:
     )  # fmt: skip
 
 
-def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> messages.ApiVersionsResponse:
+def handle(context: NodeContext, request: messages.ApiVersionsRequest) -> messages.ApiVersionsResponse:
     version = context.api_version
     if version >= _FIRST_WITH_SOFTWARE and not (
         _is_valid_software_field(request.client_software_name)
@@ -77,21 +77,21 @@ def error_response(
     return messages.ApiVersionsResponse(error_code=error.code)
 
 
-def unsupported_version(context: RequestContext) -> messages.ApiVersionsResponse:
+def unsupported_version(context: NodeContext) -> messages.ApiVersionsResponse:
     """Return the ApiVersions v0 response with UNSUPPORTED_VERSION and the list of supported APIs."""
     response = _served_apis(context)
     response.error_code = ErrorCode.UNSUPPORTED_VERSION
     return response
 
 
-def _is_misrouted(context: RequestContext, request: messages.ApiVersionsRequest) -> bool:
+def _is_misrouted(context: NodeContext, request: messages.ApiVersionsRequest) -> bool:
     """Whether the cluster id or node id that the client expects differs from this broker's."""
     if request.cluster_id is None or request.node_id < 0:
         return False
     return request.cluster_id != context.services.cluster_id or request.node_id != context.services.node_id
 
 
-def _served_apis(context: RequestContext) -> messages.ApiVersionsResponse:
+def _served_apis(context: NodeContext) -> messages.ApiVersionsResponse:
     if has_socket(context.connection):  # only a socket is reset at shutdown
         context.connection.version_requests += 1
     apis = context.services.advertised_apis
@@ -107,7 +107,7 @@ def _served_apis(context: RequestContext) -> messages.ApiVersionsResponse:
     )
 
 
-def _add_features(response: messages.ApiVersionsResponse, context: RequestContext, version: int) -> None:
+def _add_features(response: messages.ApiVersionsResponse, context: NodeContext, version: int) -> None:
     services = context.services
     release = services.release_for(context.connection)
     response.supported_features = [
@@ -115,10 +115,7 @@ def _add_features(response: messages.ApiVersionsResponse, context: RequestContex
         for name, (low, high) in (release.supported_features if release else SUPPORTED_FEATURES).items()
         if low > 0 or version >= _FIRST_WITH_MINIMUM_ZERO
     ]
-    quorum = (
-        services.replication.controller.observer if services.replication else services.controller.log.quorum
-    )
-    levels = {**services.image.features, KRAFT_VERSION: quorum.kraft_version}
+    levels = {**services.image.features, KRAFT_VERSION: services.controller.kraft_version}
     if release:
         levels = {name: release.capped_level(name, level) for name, level in levels.items()}
     response.finalized_features = [

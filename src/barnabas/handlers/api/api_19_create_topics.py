@@ -20,11 +20,11 @@ from collections import Counter
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import TopicCreation, TopicCreationResult
 from barnabas.handlers.api.new_partitions import respond_when_open
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
-def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> None:
+def handle(context: NodeContext, request: messages.CreateTopicsRequest) -> None:
     named = Counter(topic.name for topic in request.topics)
     twice = [name for name, count in named.items() if count > 1]
     creations: list[TopicCreation] = []
@@ -45,7 +45,7 @@ def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> No
                 ),
             )
         )
-    results = context.services.controller.create_topics(creations, validate_only=request.validate_only)
+    results = context.services.own_controller.create_topics(creations, validate_only=request.validate_only)
     response.topics += [
         _result(creation, result) for creation, result in zip(creations, results, strict=True)
     ]
@@ -56,9 +56,9 @@ def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> No
     context.run(request, respond_when_open(context, created, request.timeout_ms, response))
 
 
-def check_whole(context: RequestContext, request: messages.CreateTopicsRequest) -> None:
+def check_whole(context: NodeContext, request: messages.CreateTopicsRequest) -> None:
     """Raise ApiError if the whole request, before it is split, exceeds Kafka's limit on new partitions."""
-    context.services.controller.check_creations(
+    context.services.own_controller.check_creations(
         len(topic.assignments) or topic.num_partitions for topic in request.topics
     )
 

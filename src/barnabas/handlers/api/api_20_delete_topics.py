@@ -17,7 +17,7 @@ from collections import Counter
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps
 
@@ -28,7 +28,7 @@ _Requested = tuple[str | None, bytes]
 """Name and topic id; one of them is absent (None, NULL_UUID)."""
 
 
-def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> None:
+def handle(context: NodeContext, request: messages.DeleteTopicsRequest) -> None:
     services = context.services
     if not services.settings.delete_topic_enable:
         code = (
@@ -52,7 +52,7 @@ def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> No
             ids.append(topic_id)
 
     def delete() -> Steps[None]:
-        for result in (yield from services.controller.delete_topics_in_steps(names, ids)):
+        for result in (yield from services.own_controller.delete_topics_in_steps(names, ids)):
             response.responses.append(
                 _result(result.name, result.topic_id, ApiError(result.error, result.message))
             )

@@ -11,7 +11,7 @@ from ipaddress import IPv6Interface, ip_interface
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import random_uuid
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
@@ -22,10 +22,10 @@ _FIRST_METADATA_VERSION_WITH_CIDR = 32
 _Result = messages.CreateAclsResponseAclCreationResult
 
 
-def handle(context: RequestContext, request: messages.CreateAclsRequest) -> messages.CreateAclsResponse:
+def handle(context: NodeContext, request: messages.CreateAclsRequest) -> messages.CreateAclsResponse:
     if context.services.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
-    controller = context.services.controller
+    controller = context.services.own_controller
     records, results = {}, []
     for one in request.creations:
         acl = Acl(

@@ -7,7 +7,7 @@ most 10,000.
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 from barnabas.security.acls import AclFilter
@@ -17,14 +17,14 @@ _MATCHES_MAX = 10_000
 _Result = messages.DeleteAclsResponseDeleteAclsFilterResult
 
 
-def handle(context: RequestContext, request: messages.DeleteAclsRequest) -> None:
+def handle(context: NodeContext, request: messages.DeleteAclsRequest) -> None:
     if context.services.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
     context.run(request, _respond(context, [AclFilter.of(one) for one in request.filters]))
 
 
-def _respond(context: RequestContext, filters: list[AclFilter]) -> Steps[None]:
-    controller = context.services.controller
+def _respond(context: NodeContext, filters: list[AclFilter]) -> Steps[None]:
+    controller = context.services.own_controller
     ids: list[bytes] = []
     results = []
     for wanted in filters:

@@ -34,7 +34,7 @@ from barnabas.config.definitions import (
 from barnabas.config.value_types import PROTOCOL_TYPE_IDS
 from barnabas.controller.config_changes import CONFIG_TABLES
 from barnabas.handlers.api.broker_loggers import logger_levels
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.protocol import messages
@@ -51,7 +51,7 @@ _MALFORMED = (
 
 
 def handle(
-    context: RequestContext, request: messages.DescribeConfigsRequest
+    context: NodeContext, request: messages.DescribeConfigsRequest
 ) -> messages.DescribeConfigsResponse:
     """Describe each resource's configs. Topics with identical overrides reuse one computed list."""
     made: _ConfigCache = {}
@@ -69,7 +69,7 @@ def error_response(
 
 
 def _describe(
-    context: RequestContext,
+    context: NodeContext,
     request: messages.DescribeConfigsRequest,
     resource: messages.DescribeConfigsRequestDescribeConfigsResource,
     made: _ConfigCache,
@@ -95,7 +95,7 @@ def _describe(
     )
 
 
-def _topic_overrides(context: RequestContext, name: str) -> Mapping[str, str]:
+def _topic_overrides(context: NodeContext, name: str) -> Mapping[str, str]:
     validate_topic_name(name)
     image = context.services.image
     if name not in image.topics:
@@ -120,7 +120,7 @@ def _configs(
     ]
 
 
-def _entries(context: RequestContext, kind: int, name: str) -> Sequence[ConfigEntry]:
+def _entries(context: NodeContext, kind: int, name: str) -> Sequence[ConfigEntry]:
     services = context.services
     image = services.image
     match kind:

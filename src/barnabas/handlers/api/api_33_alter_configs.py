@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.controller.config_changes import ConfigAlteration, ResourceAlteration
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
-def handle(context: RequestContext, request: messages.AlterConfigsRequest) -> messages.AlterConfigsResponse:
+def handle(context: NodeContext, request: messages.AlterConfigsRequest) -> messages.AlterConfigsResponse:
     resources = [
         ResourceAlteration(
             resource_type=resource.resource_type,

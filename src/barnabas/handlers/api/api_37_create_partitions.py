@@ -17,15 +17,15 @@ from collections import Counter
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import PartitionsCreation
 from barnabas.handlers.api.new_partitions import respond_when_open
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource
 
 
-def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
+def handle(context: NodeContext, request: messages.CreatePartitionsRequest) -> None:
     named = Counter(topic.name for topic in request.topics)
     growths = [_creation(topic) for topic in request.topics if named[topic.name] == 1]
-    results = context.services.controller.create_partitions(growths, validate_only=request.validate_only)
+    results = context.services.own_controller.create_partitions(growths, validate_only=request.validate_only)
     response = messages.CreatePartitionsResponse(
         results=[_result(result.name, ApiError(result.error, result.message)) for result in results]
     )
@@ -35,9 +35,9 @@ def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -
     context.run(request, respond_when_open(context, grown, request.timeout_ms, response))
 
 
-def check_whole(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
+def check_whole(context: NodeContext, request: messages.CreatePartitionsRequest) -> None:
     """Raise ApiError if the whole request, before it is split, exceeds Kafka's limit on new partitions."""
-    context.services.controller.check_growths(
+    context.services.own_controller.check_growths(
         (topic.name, topic.count)
         for topic in request.topics
         if topic.name in context.services.image.topics

@@ -23,7 +23,7 @@ from barnabas.base.limits import (
 )
 from barnabas.base.uuids import uuid_text
 from barnabas.handlers.api.token_requests import ANONYMOUS, check_login, secret_key
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 from barnabas.security.delegation import token_hmac
@@ -34,7 +34,7 @@ _Request = messages.CreateDelegationTokenRequest
 _Response = messages.CreateDelegationTokenResponse
 
 
-def refusal(context: RequestContext, request: _Request) -> _Response | None:
+def refusal(context: NodeContext, request: _Request) -> _Response | None:
     """Return the response to a client that may not create this token. A forwarding broker checks it too."""
     owner = _owner(context, request)
     try:
@@ -48,7 +48,7 @@ def refusal(context: RequestContext, request: _Request) -> _Response | None:
     return None
 
 
-def handle(context: RequestContext, request: _Request) -> _Response:
+def handle(context: NodeContext, request: _Request) -> _Response:
     if (refused := refusal(context, request)) is not None:
         return refused
     services, owner = context.services, _owner(context, request)
@@ -70,9 +70,9 @@ def handle(context: RequestContext, request: _Request) -> _Response:
         issue_timestamp=now_ms,
         max_timestamp=max_ms,
         expiration_timestamp=min(max_ms, now_ms + settings.delegation_token_expiry_time_ms),
-        token_id=uuid_text(services.controller.random_id()),
+        token_id=uuid_text(services.own_controller.random_id()),
     )
-    services.controller.commit([VersionedRecord(token)])
+    services.own_controller.commit([VersionedRecord(token)])
     response = _response(context.api_version, owner, context.principal, ErrorCode.NONE, now_ms)
     response.expiry_timestamp_ms, response.max_timestamp_ms = token.expiration_timestamp, max_ms
     response.token_id, response.hmac = token.token_id, token_hmac(key, token.token_id)
@@ -83,13 +83,13 @@ def error_response(request: _Request, error: ApiError, version: int) -> _Respons
     return _response(version, ANONYMOUS, ANONYMOUS, error.code, -1)
 
 
-def _owner(context: RequestContext, request: _Request) -> str:
+def _owner(context: NodeContext, request: _Request) -> str:
     if not request.owner_principal_name:
         return context.principal
     return f"{request.owner_principal_type or ''}:{request.owner_principal_name}"
 
 
-def _check_room(context: RequestContext, owner: str, renewers: list[str]) -> None:
+def _check_room(context: NodeContext, owner: str, renewers: list[str]) -> None:
     records = context.services.image.security
 
     def is_full() -> bool:
@@ -99,7 +99,7 @@ def _check_room(context: RequestContext, owner: str, renewers: list[str]) -> Non
     if len(renewers) > TOKEN_RENEWERS_MAX or sum(map(len, (owner, *renewers))) > TOKEN_PRINCIPAL_CHARS_MAX:
         raise ApiError(ErrorCode.POLICY_VIOLATION)
     if is_full():
-        context.services.controller.remove_expired_tokens()
+        context.services.own_controller.remove_expired_tokens()
         if is_full():
             raise ApiError(ErrorCode.POLICY_VIOLATION)
 

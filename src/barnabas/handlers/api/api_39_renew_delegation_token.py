@@ -11,17 +11,17 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.api.token_requests import check_renewer, failed_expiry, find_token, set_expiry
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.security_records import has_expired
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps
 
 
-def handle(context: RequestContext, request: messages.RenewDelegationTokenRequest) -> None:
+def handle(context: NodeContext, request: messages.RenewDelegationTokenRequest) -> None:
     context.run(request, _renew(context, request))
 
 
-def _renew(context: RequestContext, request: messages.RenewDelegationTokenRequest) -> Steps[None]:
+def _renew(context: NodeContext, request: messages.RenewDelegationTokenRequest) -> Steps[None]:
     token = yield from find_token(context, bytes(request.hmac))
     now_ms = context.services.clock.wall_ms()
     if has_expired(token, now_ms):

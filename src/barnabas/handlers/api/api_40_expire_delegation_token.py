@@ -11,24 +11,24 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.api.token_requests import check_renewer, failed_expiry, find_token, set_expiry
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.records import VersionedRecord
 from barnabas.metadata.security_records import has_expired
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps
 
 
-def handle(context: RequestContext, request: messages.ExpireDelegationTokenRequest) -> None:
+def handle(context: NodeContext, request: messages.ExpireDelegationTokenRequest) -> None:
     context.run(request, _expire(context, request))
 
 
-def _expire(context: RequestContext, request: messages.ExpireDelegationTokenRequest) -> Steps[None]:
+def _expire(context: NodeContext, request: messages.ExpireDelegationTokenRequest) -> Steps[None]:
     token = yield from find_token(context, bytes(request.hmac))
     check_renewer(context, token)
     expiry_ms = now_ms = context.services.clock.wall_ms()
     if request.expiry_time_period_ms < 0:
         removal = messages.RemoveDelegationTokenRecord(token_id=token.token_id)
-        context.services.controller.commit([VersionedRecord(removal)])
+        context.services.own_controller.commit([VersionedRecord(removal)])
     elif has_expired(token, now_ms):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_EXPIRED)
     else:

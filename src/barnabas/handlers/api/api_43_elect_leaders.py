@@ -16,19 +16,19 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.elections import ElectionResult
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 _KINDS = (0, 1)
 _FIRST_WITH_KINDS = 1
 
 
-def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> messages.ElectLeadersResponse:
+def handle(context: NodeContext, request: messages.ElectLeadersRequest) -> messages.ElectLeadersResponse:
     if request.election_type not in _KINDS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
     topics = request.topic_partitions
     requested = None if topics is None else [(topic.topic, n) for topic in topics for n in topic.partitions]
-    results = context.services.controller.elect_leaders(request.election_type, requested)
+    results = context.services.own_controller.elect_leaders(request.election_type, requested)
     names = [topic.topic for topic in topics] if topics is not None else list(context.services.image.topics)
     return _response(names, results)
 

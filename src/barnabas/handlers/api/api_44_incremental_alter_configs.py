@@ -18,13 +18,13 @@ from collections.abc import Sequence
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.config_changes import ConfigAlteration, ResourceAlteration
 from barnabas.handlers.api.broker_loggers import alter_loggers
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages
 
 
 def handle(
-    context: RequestContext, request: messages.IncrementalAlterConfigsRequest
+    context: NodeContext, request: messages.IncrementalAlterConfigsRequest
 ) -> messages.IncrementalAlterConfigsResponse:
     """Change log levels locally, and other configs through the controller."""
     resources = [_alteration(resource) for resource in request.resources]
@@ -54,7 +54,7 @@ def error_response(
 
 
 def _alter_loggers(
-    context: RequestContext,
+    context: NodeContext,
     resource: ResourceAlteration,
     resources: Sequence[ResourceAlteration],
     *,

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.controller.reassignments import Reassignment, ReassignmentResult
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
 def handle(
-    context: RequestContext, request: messages.AlterPartitionReassignmentsRequest
+    context: NodeContext, request: messages.AlterPartitionReassignmentsRequest
 ) -> messages.AlterPartitionReassignmentsResponse:
     wanted = [
         Reassignment(
@@ -29,7 +29,7 @@ def handle(
         for topic in request.topics
         for part in topic.partitions
     ]
-    results = context.services.controller.reassign_partitions(
+    results = context.services.own_controller.reassign_partitions(
         wanted, may_change_factor=request.allow_replication_factor_change
     )
     response = _response(request, results)

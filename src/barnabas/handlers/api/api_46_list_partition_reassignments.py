@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import PartitionImage
 from barnabas.protocol import messages
 
 
 def handle(
-    context: RequestContext, request: messages.ListPartitionReassignmentsRequest
+    context: NodeContext, request: messages.ListPartitionReassignmentsRequest
 ) -> messages.ListPartitionReassignmentsResponse:
     topics: dict[str, messages.ListPartitionReassignmentsResponseOngoingTopicReassignment] = {}
     for name, partition in _requested(context, request):
@@ -55,7 +55,7 @@ def error_response(
 
 
 def _requested(
-    context: RequestContext, request: messages.ListPartitionReassignmentsRequest
+    context: NodeContext, request: messages.ListPartitionReassignmentsRequest
 ) -> Iterator[tuple[str, PartitionImage]]:
     image = context.services.image
     if request.topics is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.records import VersionedRecord
 from barnabas.metadata.security_records import QuotaEntity, quota_entity
 from barnabas.protocol import messages
@@ -18,10 +18,10 @@ _Result = messages.AlterClientQuotasResponseEntryData
 
 
 def handle(
-    context: RequestContext, request: messages.AlterClientQuotasRequest
+    context: NodeContext, request: messages.AlterClientQuotasRequest
 ) -> messages.AlterClientQuotasResponse:
     """Apply the quota changes of the valid entities in one metadata commit, unless validate_only."""
-    controller = context.services.controller
+    controller = context.services.own_controller
     entities = [quota_entity(entry.entity) for entry in request.entries]
     named = Counter(entities)
     records, results = [], {}

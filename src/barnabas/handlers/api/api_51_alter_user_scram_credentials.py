@@ -11,7 +11,7 @@ from collections import Counter
 from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
@@ -22,10 +22,10 @@ _Result = messages.AlterUserScramCredentialsResponseAlterUserScramCredentialsRes
 
 
 def handle(
-    context: RequestContext, request: messages.AlterUserScramCredentialsRequest
+    context: NodeContext, request: messages.AlterUserScramCredentialsRequest
 ) -> messages.AlterUserScramCredentialsResponse:
     """Apply the valid SCRAM credential changes in one metadata commit."""
-    controller, changes = context.services.controller, _changes(request)
+    controller, changes = context.services.own_controller, _changes(request)
     named = Counter(change.name for change in changes)
     records: list[VersionedRecord] = []
     results = []

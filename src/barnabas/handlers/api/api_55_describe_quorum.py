@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.metadata_log import TOPIC
 from barnabas.protocol import messages
@@ -23,9 +23,7 @@ from barnabas.protocol import messages
 _Partition = messages.DescribeQuorumResponsePartitionData
 
 
-def handle(
-    context: RequestContext, request: messages.DescribeQuorumRequest
-) -> messages.DescribeQuorumResponse:
+def handle(context: NodeContext, request: messages.DescribeQuorumRequest) -> messages.DescribeQuorumResponse:
     if not request.topics:
         return messages.DescribeQuorumResponse()
     requested = [
@@ -35,7 +33,7 @@ def handle(
         why = "This server does not host this topic-partition."
         return _failed(request, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, why))
     services = context.services
-    log = services.controller.log
+    log = services.own_controller.log
     directory_id, endpoints = _voter(context)
     now_ms = services.clock.wall_ms()
     voter = messages.DescribeQuorumResponseReplicaState(
@@ -72,13 +70,13 @@ def error_response(
     return messages.DescribeQuorumResponse(error_code=error.code, error_message=error.message)
 
 
-def _voter(context: RequestContext) -> tuple[bytes, tuple[Endpoint, ...]]:
+def _voter(context: NodeContext) -> tuple[bytes, tuple[Endpoint, ...]]:
     """Return this node's directory id and endpoints from the voters record (KIP-853).
 
     A static quorum has no such record, so the endpoints come from the controller's registration.
     """
     services = context.services
-    voters = services.controller.log.quorum.voters
+    voters = services.own_controller.log.quorum.voters
     if voters is not None:
         for voter in voters.voters:
             if voter.voter_id == services.node_id:

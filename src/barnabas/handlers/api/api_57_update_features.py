@@ -13,20 +13,18 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.controller.feature_changes import FeatureUpdate
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 _FIRST_WITHOUT_RESULTS = 2
 
 
-def handle(
-    context: RequestContext, request: messages.UpdateFeaturesRequest
-) -> messages.UpdateFeaturesResponse:
+def handle(context: NodeContext, request: messages.UpdateFeaturesRequest) -> messages.UpdateFeaturesResponse:
     updates = [
         FeatureUpdate(feature=key.feature, level=key.max_version_level, upgrade_type=key.upgrade_type)
         for key in request.feature_updates
     ]
-    context.services.controller.update_features(updates, validate_only=request.validate_only)
+    context.services.own_controller.update_features(updates, validate_only=request.validate_only)
     response = messages.UpdateFeaturesResponse(error_message=None)
     if context.api_version < _FIRST_WITHOUT_RESULTS:
         response.results = [

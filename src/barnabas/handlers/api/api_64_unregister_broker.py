@@ -11,14 +11,14 @@ Behaviour
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
 def handle(
-    context: RequestContext, request: messages.UnregisterBrokerRequest
+    context: NodeContext, request: messages.UnregisterBrokerRequest
 ) -> messages.UnregisterBrokerResponse:
-    context.services.controller.unregister_broker(request.broker_id)
+    context.services.own_controller.unregister_broker(request.broker_id)
     return messages.UnregisterBrokerResponse()
 
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.api.group_requests import group_client, write
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 
 _GROUP_VERSION = "group.version"
@@ -35,7 +35,7 @@ def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequ
     )
 
 
-def check_enabled(services: Services) -> None:
+def check_enabled(services: BrokerServices) -> None:
     """Raise UNSUPPORTED_VERSION unless the settings and group.version enable KIP-848 consumer groups."""
     if not services.settings.consumer_groups_enable or not services.feature_level(_GROUP_VERSION):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)

@@ -117,7 +117,7 @@ def _describe(
     listed = numbers[:count_max]
     reachable = {broker.node_id for broker in known_brokers(context)}
     leaderless = {number for number in listed if topic.partitions[number].leader not in reachable}
-    leaderless.update(unopened(context, topic.topic_id))
+    leaderless.update(unopened(context.services, topic.topic_id))
     described = _Topic(
         name=name,
         topic_id=topic.topic_id,

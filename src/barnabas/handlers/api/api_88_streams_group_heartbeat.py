@@ -23,7 +23,7 @@ from barnabas.handlers.api.group_requests import group_client
 from barnabas.handlers.api.streams_topics import create_internal_topics
 from barnabas.handlers.authorization.checks import topic
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation
 from barnabas.timing.steps import Steps
@@ -72,7 +72,7 @@ def _respond(context: RequestContext, result: HeartbeatResult) -> None:
         context.respond_encoded(with_endpoints(result.response, result.endpoints, context.api_version))
 
 
-def check_enabled(services: Services) -> None:
+def check_enabled(services: BrokerServices) -> None:
     """Raise UNSUPPORTED_VERSION unless the settings and streams.version enable streams groups."""
     if not services.settings.streams_groups_enable or not services.feature_level("streams.version"):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)

@@ -17,7 +17,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.share.persister import Done
 from barnabas.handlers.api.share_requests import check_key_size, find_group, share_groups
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.storage.offset_lookup import LATEST_TIMESTAMP
@@ -63,7 +63,9 @@ def _group(context: RequestContext, group_id: str, topics: Sequence[Any] | None)
     return described
 
 
-def describe_topic(services: Services, group_id: str, name: str, numbers: Sequence[int]) -> Steps[_Topic]:
+def describe_topic(
+    services: BrokerServices, group_id: str, name: str, numbers: Sequence[int]
+) -> Steps[_Topic]:
     topic = services.image.topics.get(name)
     if topic is None:
         return _Topic(
@@ -95,7 +97,7 @@ def describe_topic(services: Services, group_id: str, name: str, numbers: Sequen
     return _Topic(topic_name=name, topic_id=topic.topic_id, partitions=list(entries.values()))
 
 
-def _high_watermark(services: Services, name: str, number: int, done: Done) -> None:
+def _high_watermark(services: BrokerServices, name: str, number: int, done: Done) -> None:
     partition = services.image.partition(name, number)
     if partition is None or partition.leader < 0:
         done(-1)

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 
@@ -20,7 +20,7 @@ _FIRST_METADATA_VERSION: Final = 33
 
 
 def handle(
-    context: RequestContext, request: messages.UnregisterControllerRequest
+    context: NodeContext, request: messages.UnregisterControllerRequest
 ) -> messages.UnregisterControllerResponse:
     services, node_id = context.services, request.controller_id
     if node_id == services.node_id:
@@ -29,7 +29,9 @@ def handle(
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "This needs metadata.version 4.4-IV2.")
     if node_id not in services.image.controllers:
         raise ApiError(ErrorCode.CONTROLLER_ID_NOT_REGISTERED, f"There is no controller {node_id}.")
-    services.controller.commit([VersionedRecord(messages.UnregisterControllerRecord(controller_id=node_id))])
+    services.own_controller.commit(
+        [VersionedRecord(messages.UnregisterControllerRecord(controller_id=node_id))]
+    )
     return messages.UnregisterControllerResponse()
 
 

@@ -12,19 +12,19 @@ from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 _Request = messages.AddRaftVoterRequest | messages.RemoveRaftVoterRequest
 
 
-def handle(context: RequestContext, request: _Request) -> None:
+def handle(context: NodeContext, request: _Request) -> None:
     services = context.services
     if request.cluster_id not in (None, services.cluster_id):
         raise ApiError(ErrorCode.INCONSISTENT_CLUSTER_ID, f"This is the cluster {services.cluster_id}.")
     if request.voter_id < 0 or request.voter_directory_id == NULL_UUID:
         raise ApiError(ErrorCode.INVALID_REQUEST, "A voter needs a node id and a directory id.")
-    if not services.controller.log.quorum.kraft_version:
+    if not services.own_controller.log.quorum.kraft_version:
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "The voters are fixed, because kraft.version is 0.")
     if isinstance(request, messages.RemoveRaftVoterRequest):
         raise ApiError(ErrorCode.VOTER_NOT_FOUND, f"Node {services.node_id} is the only voter and must stay.")

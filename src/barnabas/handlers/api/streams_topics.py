@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import TOPIC_ATTEMPTS_MAX, TOPIC_CREATIONS_RUNNING_MAX
@@ -100,7 +100,7 @@ def _create_here(
 ) -> Steps[list[tuple[str, int, str | None]]]:
     services = context.services
     partitions = {topic.name: topic.partitions for topic in topics}
-    services.controller.check_creations(partitions.values())
+    services.own_controller.check_creations(partitions.values())
     results: list[tuple[str, int, str | None]] = []
     if services.quotas is not None:
         count = len(affordable(context, list(partitions), partitions))
@@ -141,7 +141,8 @@ def _create_at_controller(
         )
         for topic in topics
     ]
-    controller: Any = context.services.controller
+    assert context.services.replication is not None
+    controller = context.services.replication.controller
     request = messages.CreateTopicsRequest(topics=creatable)
     body = yield from forward(controller, context, request, _CREATE_TOPICS_VERSION)
     response = messages.CreateTopicsResponse.decode(body, _CREATE_TOPICS_VERSION)

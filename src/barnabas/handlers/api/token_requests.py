@@ -7,7 +7,7 @@ from hmac import compare_digest
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.records import VersionedRecord
 from barnabas.security.delegation import token_hmac
 from barnabas.timing.steps import Steps, map_in_steps
@@ -16,14 +16,14 @@ ANONYMOUS: Final = "User:ANONYMOUS"
 _FIRST_METADATA_VERSION: Final = 14
 
 
-def check_login(context: RequestContext) -> None:
+def check_login(context: NodeContext) -> None:
     """Raise DELEGATION_TOKEN_REQUEST_NOT_ALLOWED unless the client has proven who it is, without a token."""
     connection = context.connection
     if connection.is_token_authenticated or (connection.principal == ANONYMOUS and connection.sasl is None):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
 
 
-def secret_key(context: RequestContext) -> str:
+def secret_key(context: NodeContext) -> str:
     """Return `delegation.token.secret.key`, or raise ApiError if tokens cannot be used."""
     key = context.services.settings.delegation_token_secret_key
     if not key:
@@ -33,7 +33,7 @@ def secret_key(context: RequestContext) -> str:
     return key
 
 
-def find_token(context: RequestContext, mac: bytes) -> Steps[Any]:
+def find_token(context: NodeContext, mac: bytes) -> Steps[Any]:
     """Return the DelegationTokenRecord whose secret is `mac`, or raise ApiError."""
     check_login(context)
     key, tokens = secret_key(context), context.services.image.security.delegation_tokens
@@ -45,17 +45,17 @@ def find_token(context: RequestContext, mac: bytes) -> Steps[Any]:
     return token
 
 
-def check_renewer(context: RequestContext, token: Any) -> None:
+def check_renewer(context: NodeContext, token: Any) -> None:
     """Raise DELEGATION_TOKEN_OWNER_MISMATCH unless the client is the token's owner or one of its renewers."""
     if context.principal not in (token.owner, *token.renewers):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH)
 
 
-def set_expiry(context: RequestContext, token: Any, wanted_ms: int) -> int:
+def set_expiry(context: NodeContext, token: Any, wanted_ms: int) -> int:
     """Commit a new expiry time, no later than the end of the token's lifetime, and return it."""
     changed = copy(token)
     changed.expiration_timestamp = expiry_ms = min(wanted_ms, int(token.max_timestamp))
-    context.services.controller.commit([VersionedRecord(changed)])
+    context.services.own_controller.commit([VersionedRecord(changed)])
     return expiry_ms
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.guards import Amend, Guard
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
 from barnabas.timing.steps import Steps, map_in_steps
 
@@ -38,11 +38,11 @@ class Need:
     resource: Resource
     field: str = ""
 
-    def __call__(self, context: RequestContext, request: Any) -> None:
+    def __call__(self, context: NodeContext, request: Any) -> None:
         if error := self.verdict(context, request):
             raise error
 
-    def verdict(self, context: RequestContext, entry: Any, *, quiet: bool = False) -> ApiError | None:
+    def verdict(self, context: NodeContext, entry: Any, *, quiet: bool = False) -> ApiError | None:
         """Return the ApiError if the client lacks the permission for this entry, else None."""
         if self.resource is Resource.CLUSTER:
             name = CLUSTER_NAME
@@ -59,11 +59,11 @@ class Need:
             else denial(self.resource)
         )
 
-    def holds(self, context: RequestContext, entry: Any = None) -> bool:
+    def holds(self, context: NodeContext, entry: Any = None) -> bool:
         """Return whether the client has the permission, without logging a denial."""
         return self.verdict(context, entry, quiet=True) is None
 
-    def hide(self, context: RequestContext, parent: Any, array: str) -> Steps[None]:
+    def hide(self, context: NodeContext, parent: Any, array: str) -> Steps[None]:
         """Remove the entries of a response's array for which the client lacks the permission."""
         entries = getattr(parent, array)
         visible = yield from map_in_steps(lambda entry: self.holds(context, entry), entries)
@@ -94,7 +94,7 @@ def unless(need: Need, guard: Guard) -> Guard:
 def listing(array: str, need: Need) -> Guard:
     """Return a request check that removes from a response array the entries that the client may not see."""
 
-    def guard(context: RequestContext, _: Any) -> Amend:
+    def guard(context: NodeContext, _: Any) -> Amend:
         return lambda response: need.hide(context, response, array)
 
     return guard

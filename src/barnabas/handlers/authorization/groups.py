@@ -7,7 +7,7 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.authorization.checks import Need, cluster, group, topic, transactional_id
 from barnabas.handlers.guards import Amend, Guard, each
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.handlers.topics import OPERATIONS_NOT_ASKED
 from barnabas.protocol import messages as m
 from barnabas.security.resources import Operation, Resource
@@ -20,7 +20,7 @@ _DESCRIBE_GROUP: Final = group(Operation.DESCRIBE)
 _COORDINATORS: Final = {0: _DESCRIBE_GROUP, 1: transactional_id(Operation.DESCRIBE)}
 
 
-def coordinator(context: RequestContext, request: m.FindCoordinatorRequest) -> Amend | None:
+def coordinator(context: NodeContext, request: m.FindCoordinatorRequest) -> Amend | None:
     """Authorize FindCoordinator: Describe on a group or transactional id; ClusterAction for other keys."""
     need = _COORDINATORS.get(request.key_type, cluster(Operation.CLUSTER_ACTION))
     if need is _DESCRIBE_GROUP and len(request.coordinator_keys) <= 1:
@@ -34,13 +34,13 @@ def coordinator(context: RequestContext, request: m.FindCoordinatorRequest) -> A
     return None
 
 
-def subscription(context: RequestContext, request: Any) -> None:
+def subscription(context: NodeContext, request: Any) -> None:
     """Raise ApiError unless a member may describe every topic that it subscribes to by name."""
     for name in request.subscribed_topic_names or ():
         _DESCRIBE_TOPIC(context, name)
 
 
-def operations(context: RequestContext, _: Any) -> Amend:
+def operations(context: NodeContext, _: Any) -> Amend:
     """Return a response filter that limits each group's authorized operations to those the ACLs allow."""
 
     def amend(response: Any) -> None:
@@ -53,7 +53,7 @@ def operations(context: RequestContext, _: Any) -> Amend:
     return amend
 
 
-def assigned_topics(context: RequestContext, _: Any) -> Amend:
+def assigned_topics(context: NodeContext, _: Any) -> Amend:
     """Return a response filter that fails groups with assigned topics that the client may not describe."""
 
     def amend(response: Any) -> Steps[None]:
@@ -76,7 +76,7 @@ def assigned_topics(context: RequestContext, _: Any) -> Amend:
 def _offsets(need: Need, failed: Callable[[Any, ApiError], Any]) -> Guard:
     """Return the topic ACL check for a group's offsets: denied topics fail if requested, else are omitted."""
 
-    def guard(context: RequestContext, entry: Any) -> Amend:
+    def guard(context: NodeContext, entry: Any) -> Amend:
         add_rejected = each("topics", "topics", need.verdict, failed)(context, entry)
 
         def amend(result: Any) -> Steps[None]:
@@ -90,7 +90,7 @@ def _offsets(need: Need, failed: Callable[[Any, ApiError], Any]) -> Guard:
 
 
 def _per_group(inner: Guard) -> Guard:
-    def guard(context: RequestContext, request: Any) -> Amend:
+    def guard(context: NodeContext, request: Any) -> Amend:
         add_rejected = each("groups", "groups", _DESCRIBE_GROUP.verdict)(context, request)
         amends: dict[str, list[Any]] = defaultdict(list)
         for entry in request.groups:
@@ -107,7 +107,7 @@ def _per_group(inner: Guard) -> Guard:
     return guard
 
 
-def fetched_offsets(context: RequestContext, request: m.OffsetFetchRequest) -> Amend | None:
+def fetched_offsets(context: NodeContext, request: m.OffsetFetchRequest) -> Amend | None:
     """Check Describe on an OffsetFetch's groups and topics; return the filter for its response."""
     if context.api_version >= _FIRST_WITH_GROUPS:
         return _per_group(_offsets(_DESCRIBE_TOPIC, _no_offsets))(context, request)

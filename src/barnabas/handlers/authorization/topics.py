@@ -7,7 +7,7 @@ from typing import Any
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.authorization.checks import Need, topic
 from barnabas.handlers.guards import Amend, Guard, each
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource
@@ -18,7 +18,7 @@ _CONFIG_OWNERS = {ConfigResourceType.TOPIC: Resource.TOPIC, ConfigResourceType.G
 def configs(operation: Operation, returned: str, for_loggers: Operation | None = None) -> Guard:
     """Return a check that needs `operation` on each topic or group, and on the cluster for other configs."""
 
-    def verdict(context: RequestContext, entry: Any) -> ApiError | None:
+    def verdict(context: NodeContext, entry: Any) -> ApiError | None:
         owner = _CONFIG_OWNERS.get(entry.resource_type, Resource.CLUSTER)
         is_logger = entry.resource_type == ConfigResourceType.BROKER_LOGGER
         needed = for_loggers if is_logger and for_loggers else operation
@@ -27,7 +27,7 @@ def configs(operation: Operation, returned: str, for_loggers: Operation | None =
     return each("resources", returned, verdict)
 
 
-def created_configs(context: RequestContext, _: Any) -> Amend:
+def created_configs(context: NodeContext, _: Any) -> Amend:
     """Return a CreateTopics response filter that hides details from clients without DescribeConfigs.
 
     The details are the configs, partition count and replication factor (KIP-525).
@@ -42,7 +42,7 @@ def created_configs(context: RequestContext, _: Any) -> Amend:
     return amend
 
 
-def deletion(context: RequestContext, entry: Any) -> ApiError | None:
+def deletion(context: NodeContext, entry: Any) -> ApiError | None:
     """Return the error if the client may not delete a topic, else None.
 
     Revealing a topic's existence, or the name for an id, needs Describe.

@@ -5,7 +5,7 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.authorization.checks import cluster, topic, transactional_id
 from barnabas.handlers.guards import Amend, RejectedError
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, HEADER_BYTES, TRANSACTIONAL_BIT
 from barnabas.security.resources import Operation, Resource
@@ -15,7 +15,7 @@ _FIRST_BETWEEN_BROKERS: Final = 4
 _WRITE_ID: Final = transactional_id(Operation.WRITE)
 
 
-def transactional_records(context: RequestContext, request: Any) -> None:
+def transactional_records(context: NodeContext, request: Any) -> None:
     """Raise ApiError if a Produce has transactional batches and lacks Write on its transactional id."""
     if request.transactional_id is None:
         return  # the handler rejects such batches
@@ -24,7 +24,7 @@ def transactional_records(context: RequestContext, request: Any) -> None:
         _WRITE_ID(context, request)
 
 
-def producer_id(context: RequestContext, request: messages.InitProducerIdRequest) -> None:
+def producer_id(context: NodeContext, request: messages.InitProducerIdRequest) -> None:
     """Authorize InitProducerId, or raise ApiError.
 
     It needs Write on its transactional id; without one, Write on some topic or IdempotentWrite (KIP-679).
@@ -39,7 +39,7 @@ def producer_id(context: RequestContext, request: messages.InitProducerIdRequest
         cluster(Operation.IDEMPOTENT_WRITE)(context, request)
 
 
-def added_partitions(context: RequestContext, request: messages.AddPartitionsToTxnRequest) -> None:
+def added_partitions(context: NodeContext, request: messages.AddPartitionsToTxnRequest) -> None:
     """Authorize AddPartitionsToTxn: Write on the transactional id and topics; from v4 only ClusterAction.
 
     One denied topic keeps all partitions out of the transaction.
@@ -63,7 +63,7 @@ def added_partitions(context: RequestContext, request: messages.AddPartitionsToT
     raise RejectedError(response)
 
 
-def described_topics(context: RequestContext, _: Any) -> Amend:
+def described_topics(context: NodeContext, _: Any) -> Amend:
     """Return a DescribeTransactions response filter that hides topics that the client may not describe."""
 
     def amend(response: messages.DescribeTransactionsResponse) -> Steps[None]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
-def handle(context: RequestContext, request: messages.FetchRequest) -> None:
+def handle(context: NodeContext, request: messages.FetchRequest) -> None:
     services = services_of(context, request.cluster_id)
     named = [(topic.topic_id, one.partition) for topic in request.topics for one in topic.partitions]
     if named != [(METADATA_TOPIC_ID, 0)] or len(request.topics) > 1:

@@ -7,15 +7,13 @@ from copy import copy
 from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.api import api_55_describe_quorum as standalone
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 error_response = standalone.error_response
 
 
-def handle(
-    context: RequestContext, request: messages.DescribeQuorumRequest
-) -> messages.DescribeQuorumResponse:
+def handle(context: NodeContext, request: messages.DescribeQuorumRequest) -> messages.DescribeQuorumResponse:
     response = standalone.handle(context, request)
     for topic in response.topics:
         for partition in topic.partitions:

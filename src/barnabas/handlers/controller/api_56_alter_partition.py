@@ -5,13 +5,11 @@ from __future__ import annotations
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.replica_reports import ReplicaReports
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
-def handle(
-    context: RequestContext, request: messages.AlterPartitionRequest
-) -> messages.AlterPartitionResponse:
+def handle(context: NodeContext, request: messages.AlterPartitionRequest) -> messages.AlterPartitionResponse:
     """Commit the valid ISR changes together and return each partition's resulting state or error."""
     services = services_of(context)
     sender = services.members.registered(request.broker_id, request.broker_epoch)

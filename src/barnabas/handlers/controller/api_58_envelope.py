@@ -7,11 +7,11 @@ from ipaddress import ip_address
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode, ProtocolError
 from barnabas.handlers.controller.memory_connection import MemoryConnection
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
-def handle(context: RequestContext, request: messages.EnvelopeRequest) -> None:
+def handle(context: NodeContext, request: messages.EnvelopeRequest) -> None:
     """Serve the inner request with its ordinary handler and wrap the response."""
 
     def respond(frame: bytes | None) -> None:

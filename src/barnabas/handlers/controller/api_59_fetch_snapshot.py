@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.metadata_log import TOPIC
 from barnabas.protocol import messages
 
 
-def handle(context: RequestContext, request: messages.FetchSnapshotRequest) -> messages.FetchSnapshotResponse:
+def handle(context: NodeContext, request: messages.FetchSnapshotRequest) -> messages.FetchSnapshotResponse:
     services = services_of(context, request.cluster_id)
     if [len(topic.partitions) for topic in request.topics] != [1]:
         raise ApiError(ErrorCode.INVALID_REQUEST)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.api import api_60_describe_cluster as standalone
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 _CONTROLLERS = 2
@@ -13,7 +13,7 @@ error_response = standalone.error_response
 
 
 def handle(
-    context: RequestContext, request: messages.DescribeClusterRequest
+    context: NodeContext, request: messages.DescribeClusterRequest
 ) -> messages.DescribeClusterResponse:
     if request.endpoint_type != _CONTROLLERS:
         raise ApiError(ErrorCode.MISMATCHED_ENDPOINT_TYPE, "This is an endpoint of type CONTROLLER")

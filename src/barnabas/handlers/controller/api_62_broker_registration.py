@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import BrokerRegistration, Endpoint
 from barnabas.protocol import messages
 
 
 def handle(
-    context: RequestContext, request: messages.BrokerRegistrationRequest
+    context: NodeContext, request: messages.BrokerRegistrationRequest
 ) -> messages.BrokerRegistrationResponse:
     broker = BrokerRegistration(
         broker_id=request.broker_id,

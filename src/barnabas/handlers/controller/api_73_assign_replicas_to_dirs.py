@@ -5,12 +5,12 @@ from __future__ import annotations
 from barnabas.base.errors import ApiError
 from barnabas.controller.replica_reports import ReplicaReports
 from barnabas.handlers.controller.services import services_of
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import NodeContext
 from barnabas.protocol import messages
 
 
 def handle(
-    context: RequestContext, request: messages.AssignReplicasToDirsRequest
+    context: NodeContext, request: messages.AssignReplicasToDirsRequest
 ) -> messages.AssignReplicasToDirsResponse:
     services = services_of(context)
     sender = services.members.registered(request.broker_id, request.broker_epoch)

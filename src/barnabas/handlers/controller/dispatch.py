@@ -1,16 +1,11 @@
 """The APIs of the controller listener. Admin requests go to the handlers of the standalone broker."""
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from barnabas.base.limits import REQUEST_BYTES_MAX, REQUEST_ENTRIES_MAX
-from barnabas.handlers.controller.services import ControllerServices
-from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.routes import ROUTES, Bound, Route
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
-
-if TYPE_CHECKING:
-    from barnabas.net.contracts import ClientConnection
 
 _ADMIN: Final = (
     ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.ALTER_CONFIGS,
@@ -46,12 +41,3 @@ CONTROLLER_ROUTES: Final[dict[int, Route]] = {
     **_own(ApiKey.ALLOCATE_PRODUCER_IDS),
     **_own(ApiKey.ASSIGN_REPLICAS_TO_DIRS, _LARGE),
 }
-
-
-class ControllerDispatcher(Dispatcher):
-    __slots__ = ()
-
-    services: ControllerServices
-
-    def connection_closed(self, connection: "ClientConnection") -> None:
-        self.services.feed.cancel(connection)

@@ -3,23 +3,29 @@
 from dataclasses import dataclass
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.controller.controller import Controller
 from barnabas.controller.membership import Membership
 from barnabas.controller.metadata_feed import MetadataFeed
 from barnabas.handlers.dispatch import Dispatcher
-from barnabas.handlers.request import RequestContext
-from barnabas.handlers.services import Services
+from barnabas.handlers.request import NodeContext
+from barnabas.handlers.services import NodeServices
+from barnabas.net.contracts import ClientConnection
 
 
 @dataclass(slots=True, kw_only=True)
-class ControllerServices(Services):
-    """`Services` of a dedicated controller. `forwarded` dispatches the requests that arrive in Envelopes."""
+class ControllerServices(NodeServices):
+    """The services of a dedicated controller. `forwarded` dispatches the requests in Envelopes."""
 
+    controller: Controller
     members: Membership
     feed: MetadataFeed
-    forwarded: Dispatcher
+    forwarded: Dispatcher[NodeServices]
+
+    def connection_gone(self, connection: ClientConnection) -> None:
+        self.feed.cancel(connection)
 
 
-def services_of(context: RequestContext, cluster_id: str | None = None) -> ControllerServices:
+def services_of(context: NodeContext, cluster_id: str | None = None) -> ControllerServices:
     """Return the controller's services, or raise INCONSISTENT_CLUSTER_ID for another cluster's id."""
     assert isinstance(context.services, ControllerServices)
     if cluster_id not in (None, context.services.cluster_id):

@@ -52,7 +52,7 @@ from barnabas.testing.traffic import RecentTraffic, groups_in, topic_of, topics_
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.net.contracts import ClientConnection
     from barnabas.net.reactor import Reactor
 
@@ -166,7 +166,7 @@ class Incoming:
         event: the request's event, if the test run's history is being recorded.
     """
 
-    services: Services
+    services: BrokerServices
     connection: ClientConnection
     header: frames.RequestHeader
     frame: memoryview

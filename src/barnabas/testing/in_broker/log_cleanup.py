@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner.selection import measure
 from barnabas.storage.retention import RetentionRules, expired_by_size, expired_by_time
 
 
-def pending_cleanup(services: Services, *, compacts: bool = True) -> Iterator[str]:
+def pending_cleanup(services: BrokerServices, *, compacts: bool = True) -> Iterator[str]:
     """Start any retention that is due, and roll the old active segments of compacted logs.
 
     Yield a message for each log that still has cleanup to do.

@@ -30,12 +30,12 @@ from barnabas.testing.rules import FaultRule
 from barnabas.testing.traffic import topic_of
 
 if TYPE_CHECKING:
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.net.contracts import ClientConnection
 
 
 def _insert(
-    services: Services, kind: OddInput, topic: str, data: Any, note: Callable[[Event], None]
+    services: BrokerServices, kind: OddInput, topic: str, data: Any, note: Callable[[Event], None]
 ) -> Callable[[], None] | None:
     def append(batch: bytes) -> int:
         outcomes: list[AppendOutcome] = []
@@ -79,7 +79,7 @@ def _insert(
 
 
 def insert(
-    services: Services,
+    services: BrokerServices,
     connection: ClientConnection,
     rule: FaultRule,
     request: Any,
@@ -105,7 +105,7 @@ def insert(
     return endings
 
 
-def widen(services: Services, rule: FaultRule, request: Any) -> None:
+def widen(services: BrokerServices, rule: FaultRule, request: Any) -> None:
     """Add the `add_partitions` fault's extra partitions to the topics that a request creates."""
     extra = rule.count or 0
     for topic in request.topics or ():

@@ -15,7 +15,7 @@ from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID, random_uuid
 from barnabas.controller.topic_changes import TopicCreation
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch_builder import BatchBuilder
@@ -25,7 +25,7 @@ from barnabas.testing.seed import Record, Seed, Topic
 from barnabas.timing.steps import StepRunner
 
 
-def apply_seed(services: Services, seed: Seed, warn: Callable[[str], None]) -> None:
+def apply_seed(services: BrokerServices, seed: Seed, warn: Callable[[str], None]) -> None:
     """Add the seed's topics, records, ACLs and users that the broker lacks. Raises ValueError or ApiError."""
     for name, topic in seed.topics.items():
         is_new = name not in services.image.topics
@@ -46,10 +46,10 @@ def apply_seed(services: Services, seed: Seed, warn: Callable[[str], None]) -> N
         elif not _has_password(services, user, password):
             warn(f"user {user} keeps an earlier SCRAM password; change it with `barnabas users create`")
     if records:
-        services.controller.commit([VersionedRecord(record) for record in records])
+        services.own_controller.commit([VersionedRecord(record) for record in records])
 
 
-def _has_password(services: Services, user: str, password: str) -> bool:
+def _has_password(services: BrokerServices, user: str, password: str) -> bool:
     for scram in SCRAM.values():
         if stored := services.controller.image.security.scram_credentials.get((scram.number, user)):
             salted = scram.salted(password, stored.salt, stored.iterations)
@@ -58,7 +58,7 @@ def _has_password(services: Services, user: str, password: str) -> bool:
     return True
 
 
-def _create(services: Services, name: str, topic: Topic, warn: Callable[[str], None]) -> None:
+def _create(services: BrokerServices, name: str, topic: Topic, warn: Callable[[str], None]) -> None:
     if existing := services.image.topics.get(name):
         if topic.partitions not in (-1, len(existing.partitions)):
             warn(f"topic {name} keeps its {len(existing.partitions)} partition(s)")
@@ -74,7 +74,7 @@ def _create(services: Services, name: str, topic: Topic, warn: Callable[[str], N
         raise ValueError(f"topic {name!r}: {result.message}")
 
 
-def _write(services: Services, name: str, records: list[Record], *, is_new: bool) -> None:
+def _write(services: BrokerServices, name: str, records: list[Record], *, is_new: bool) -> None:
     if not records:
         return
     topic, hosted, now_ms = (
@@ -100,6 +100,6 @@ def _write(services: Services, name: str, records: list[Record], *, is_new: bool
         services.replicas.append(acks=0, timeout_ms=0, partitions=[appended], respond=outcomes.append)
         if (result := outcomes.pop().results[0]).error_code:
             if is_empty:  # it holds only part of the seed, and the next startup would not add the rest
-                StepRunner().run(services.controller.delete_topics_in_steps((), [topic.topic_id]))
+                StepRunner().run(services.own_controller.delete_topics_in_steps((), [topic.topic_id]))
             reason = f"{ErrorCode(result.error_code).name} {result.error_message or ''}"
             raise ValueError(f"a record of topic {name!r} was refused: {reason}".strip())
