@@ -90,7 +90,7 @@ def test_a_write_based_on_stale_state_is_not_stored_and_is_retried_with_a_new_id
         return append(*arguments)
 
     monkeypatch.setattr(store, "_append", late_append)
-    with kafka._client() as client:
+    with kafka._internal.connect() as client:
         ids.append(store.Store().write(client, registering(others))["id"])
     assert len(set(ids)) == others + 1
     assert [json.loads(one.value)["id"] for one in kafka.records("_schemas")[-others - 1 :]] == ids
@@ -121,7 +121,7 @@ def test_beyond_loopback_a_browser_needs_an_allowed_host_and_a_program_does_not(
 def test_the_stores_next_offset_advances_only_after_a_whole_batch_is_applied(kafka, monkeypatch):
     """No batch has the epoch of such an offset, so nothing would fence a write there."""
     own, decode, seen = store.Store(), records.decode, set()
-    with kafka._client() as client:
+    with kafka._internal.connect() as client:
         own.write(client, registering(5))
         before = own.state.next_offset
         monkeypatch.setattr(records, "decode", lambda *one: seen.add(own.state.next_offset) or decode(*one))
@@ -200,7 +200,7 @@ def test_large_schemas_are_checked_in_a_child_process_that_is_replaced_if_it_die
 
 def test_a_full_registry_refuses_schemas_but_not_deletions(kafka, monkeypatch):
     own = store.Store()
-    with kafka._client() as client:
+    with kafka._internal.connect() as client:
         own.write(client, registering(7))
         monkeypatch.setattr(store, "STATE_BYTES_MAX", own.state.size_bytes)
         with pytest.raises(RegistryError, match="full"):
@@ -267,7 +267,7 @@ def test_a_secured_broker_needs_a_login_and_applies_acls():
             console = Visitor(kafka.console_url)
             console("/login", {"user": user, "password": "p:é"})
             assert console("/subject?subject=s")[0] == expected
-        with kafka._client() as client:
+        with kafka._internal.connect() as client:
             security.delete_credential(client, "reader", "SCRAM-SHA-256")
         wait_until(lambda: status("reader", "/schemas/ids/1") == 401, "the password is revoked")
 
@@ -337,7 +337,7 @@ def test_without_enough_replicas_known_ids_are_served_and_none_is_assigned():
                 node.kill()
         cluster.wait_until_in_sync()
         assert json.loads(registry.request("GET", "/schemas/ids/1")["schema"]) == record()
-        with cluster._client(timeout_s=1) as client, pytest.raises(ClientError):
+        with cluster._internal.connect(timeout_s=1) as client, pytest.raises(ClientError):
             store.Store().write(client, registering(2))
 
 

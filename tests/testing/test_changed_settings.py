@@ -19,7 +19,7 @@ def broker_resource(name):
 
 
 def effective(kafka, key):
-    with kafka._client() as client:
+    with kafka._internal.connect() as client:
         return [
             configs.describe(client, broker_resource(node.node_id), keys=[key])[0].value
             for node in kafka.brokers
@@ -28,7 +28,7 @@ def effective(kafka, key):
 
 def store(kafka, resource, key, value):
     change = configs.Alteration(operation=configs.Operation.SET, name=key, value=value)
-    with kafka._client() as client:
+    with kafka._internal.connect() as client:
         configs.alter(client, broker_resource(resource), [change])
     wait_until(lambda: value in effective(kafka, key), "a broker has the dynamic config")
 

@@ -97,7 +97,7 @@ def test_a_feature_that_is_off_by_default_fails_its_requests_until_an_upgrade():
 def test_rejected_records_reach_a_dead_letter_queue_only_from_4_4_on(release, letters):
     queue = {"config": {"errors.deadletterqueue.group.enable": True}}
     topics = {"a": {"records": ["x"]}, "dlq.a": queue}
-    with KafkaBroker(kafka_version=release, topics=topics) as kafka, kafka._client() as client:
+    with KafkaBroker(kafka_version=release, topics=topics) as kafka, kafka._internal.connect() as client:
         settings = {"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": "dlq.a"}
         changes = [
             configs.Alteration(operation=configs.Operation.SET, name=key, value=value)
@@ -214,7 +214,7 @@ def min_isr_of(kafka):
 def test_a_release_without_elr_stores_no_min_insync_replicas(kind, release):
     with kind(kafka_version=release, topics="a") as kafka:
         assert min_isr_of(kafka) == ("1", "default")
-        with kafka._client() as client:
+        with kafka._internal.connect() as client:
             change = configs.Alteration(
                 operation=configs.Operation.SET, name="min.insync.replicas", value="3"
             )

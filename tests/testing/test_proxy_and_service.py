@@ -188,7 +188,7 @@ def test_a_killed_service_is_evicted_at_once_and_can_be_restarted(protocol, secu
         service = kafka.service([sys.executable, "-c", CONSUMER % protocol], {"OWN": kafka.bootstrap_servers})
         wait_while(lambda: "got b'a' True" not in service.output and f"it printed {service.output}")
         service.kill()
-        with kafka._client() as client:
+        with kafka._internal.connect() as client:
             assert (service.is_running, len(groups.describe_group(client, "g").members)) == (False, 0)
         service.restart()
         kafka.produce("orders", "b")

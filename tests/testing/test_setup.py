@@ -99,7 +99,7 @@ def test_the_container_listener_refuses_the_manuals_password_but_takes_the_tests
         log_in_as("test", kafka.confluent_config["sasl.password"])
         with pytest.raises(AuthenticationError):
             log_in_as("test", "test-secret")
-    assert KafkaBroker(security="SASL_PLAINTEXT")._passwords == {"test": "test-secret"}
+    assert KafkaBroker(security="SASL_PLAINTEXT")._spec.passwords == {"test": "test-secret"}
 
 
 @pytest.mark.parametrize("kind", [KafkaBroker, KafkaCluster])
@@ -107,7 +107,7 @@ def test_reset_restores_the_declared_topics_and_removes_groups_configs_quotas_us
     declared = {
         "a": {"partitions": 2, "config": {"retention.ms": 10**9}, "records": [{"value": "s", "partition": 1}]}
     }
-    with kind(topics=declared) as kafka, kafka._client() as client:
+    with kind(topics=declared) as kafka, kafka._internal.connect() as client:
         shared = Producer(kafka.confluent_config | {"enable.idempotence": True})
         shared.produce("a", "old", partition=0)
         shared.flush()
@@ -144,7 +144,7 @@ def test_reset_restores_the_declared_topics_and_removes_groups_configs_quotas_us
         shared.produce("a", "new", partition=0)
         assert shared.flush(60) == 0
         assert contents(kafka, "a") == [(0, 0, None, b"new"), (1, 0, None, b"s")]
-        with kafka._client() as after:
+        with kafka._internal.connect() as after:
             assert [one.name for one in after.topics() if not one.internal] == ["a"]
             assert not any(
                 [groups.list_groups(after), security.list_quotas(after), security.list_users(after)]
@@ -222,7 +222,7 @@ def test_an_invalid_argument_is_named_in_the_error():
 
 def test_wait_until_consumed_supports_share_groups(broker):
     broker.produce("a", "1", "2")
-    with broker._client() as client:
+    with broker._internal.connect() as client:
         alter(client, ConfigResourceType.GROUP, "g", "share.auto.offset.reset", "earliest")
         consumer, received = ShareConsumer(client, "g", "a"), []
         while len(received) < 2:

@@ -35,7 +35,7 @@ def wire(kafka):
 
 @pytest.mark.extended
 def test_strict_mode_uses_kafkas_config_defaults():
-    with KafkaCluster(2, strict=True) as cluster, cluster._client() as client:
+    with KafkaCluster(2, strict=True) as cluster, cluster._internal.connect() as client:
         cluster.produce("created", "x")
         described = configs.describe(client, configs.Resource(kind=ConfigResourceType.BROKER, name="1"))
     expected = {
@@ -111,7 +111,7 @@ def test_a_transaction_times_out_at_the_next_ten_second_check(kafka):
     producer.begin_transaction()
     producer.produce("a", "x")
     producer.flush()
-    with kafka._client() as client:
+    with kafka._internal.connect() as client:
         deadline_ms = transactions.describe_transaction(client, "t").start_ms + 600_000
         check_ms = deadline_ms + -deadline_ms % 10_000
         kafka.faults.advance_clock((deadline_ms - now_ms(kafka)) / 1000)

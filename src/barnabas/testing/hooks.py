@@ -7,7 +7,7 @@ are internal to exploration, so they are kept out of that public API.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
@@ -70,17 +70,17 @@ class Hooks:
 
         The list is empty once the `KafkaBroker` or `KafkaCluster` has been closed.
         """
-        return list(self._kafka._nodes)
+        return list(self._kafka._internal.nodes)
 
     def client(self) -> Cluster:
         """Return a Kafka client whose requests are exempt from faults.
 
         While no broker is running, the client raises an error at once instead of waiting for a broker.
         """
-        return self._kafka._client(outlasts_outage=False)
+        return self._kafka._internal.connect(outlasts_outage=False)
 
     def write(self, topic: str, records: list[Record]) -> None:
-        self._kafka._write(topic, records)
+        self._kafka._internal.write(topic, records)
 
     def variables(self) -> dict[str, str]:
         return self._kafka._variables()
@@ -94,6 +94,30 @@ class Hooks:
         """Record that the test has read a topic. That matters only for a service without Kafka input."""
         if (journal := self.calls.journal) and not journal.has_input:
             journal.write(Event(kind="looked", topic=topic))
+
+    def reason_to_give_up(self) -> object:
+        return self.why_give_up and self.why_give_up()
+
+    def read_early(self) -> None:
+        """Let an exploration snapshot the service's database tables when a wait helper has succeeded.
+
+        The end of the test may be too late, because some tests delete the rows once they have checked them.
+        """
+        if self.recording:
+            self.recording.read_early()
+
+    def end_services_and_proxies(self, chosen: Collection[object] | None = None) -> None:
+        for service in self.services[::-1]:
+            if chosen is None or service in chosen:
+                self.services.remove(service)
+                service.stop()
+        for proxy in self.proxies[::-1]:
+            if chosen is None or proxy in chosen:
+                self.proxies.remove(proxy)
+                proxy.close()
+        for observer in self.calls.observers.all[::-1]:
+            if chosen is None or observer in chosen:
+                self.calls.observers.all.remove(observer)
 
     def running_services(self) -> list[Service]:
         """Return the services that the test started with `service` and has not stopped."""

@@ -7,13 +7,15 @@ import threading
 import time
 import warnings
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.system.sockets import is_free, reserve_loopback_port, reserve_port
+from barnabas.testing.broker_spec import BrokerSpec
 from barnabas.testing.faults import Faults
 from barnabas.testing.node_settings import HOST, changed_settings, config_texts, of_service_listener
 from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, now_s, wait_while
@@ -392,3 +394,57 @@ class ControllerNode(Node):
 
     def _shut_down(self) -> None:
         self._end(cleanly=True)
+
+    def start(self, spec: BrokerSpec) -> dict[str, str]:
+        """Start the process. Return the keys of the settings that have no effect, each with the reason."""
+        self._config = spec.controller_settings(self.port)
+        self._launch()
+        return self._wait_until_started()
+
+    def fence(self, node_id: int) -> None:
+        """Fence a stopped broker before its session expires."""
+        assert self._process is not None
+        self._process.send(node_id)
+
+
+def start_brokers(
+    spec: BrokerSpec,
+    nodes: list[Node],
+    root: Path,
+    cleanup: ExitStack,
+    *,
+    role_settings: Mapping[str, object],
+    on_change: Callable[[Node], None],
+    make_way: Callable[[Sequence[Node], Mapping[str, object]], dict[str, str]],
+) -> dict[str, str]:
+    """Start the brokers side by side, and add them to `nodes`.
+
+    Return the keys of the settings that have no effect, each with the reason.
+
+    Args:
+        on_change: called after a broker has been stopped, killed or restarted.
+        make_way: see `StoredConfigs.make_way`.
+    """
+    shared = {**role_settings, **spec.security.prepare(root, spec.passwords, *(spec.container or ())[:1])}
+    for number, node_id in enumerate(spec.node_ids):
+        node = Node(
+            node_id, root, cleanup, on_change, spec.port and spec.port + number, has_ipv6=spec.has_ipv6
+        )
+        nodes.append(node)
+        node._make_way = partial(make_way, [node])
+        node.log_dirs += [root / f"{node_id}-{more + 1}" for more in range(1, spec.log_dirs)]
+        if spec.container:
+            host, port = spec.container
+            node._container = host, claim_port(cleanup, port and port + number, "0.0.0.0")
+        node._config = spec.node_settings(
+            node_id,
+            shared,
+            port=node.port,
+            internal_port=node._internal_port,
+            service_port=node._service_port,
+        )
+        node._test_defaults = spec.defaults.keys() - spec.config_of(node_id).keys()
+        node._console_port = claim_port(cleanup) if spec.has_console else 0
+        node._registry_port = claim_port(cleanup) if spec.has_registry else 0
+        node._launch()
+    return {key: why for node in nodes for key, why in node._wait_until_started().items()}

@@ -205,7 +205,7 @@ def _fixture_names(item: pytest.Item) -> list[str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
+    if (shared := _used_by(item).get("kafka_session_broker")) and shared.hooks.nodes:
         shared.clear_report()
 
 
@@ -241,7 +241,7 @@ def _unowned(config: pytest.Config) -> set[object]:
 def _end(config: pytest.Config, chosen: set[object]) -> None:
     _owned(config).difference_update(chosen)
     for kafka in _in_use(config).values():
-        kafka._end_services_and_proxies(chosen)
+        kafka.hooks.end_services_and_proxies(chosen)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -266,10 +266,10 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
     This happens before the test's other fixtures are torn down. If `reset_after_test` is set, the broker's
     data is reset after they are torn down.
     """
-    if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
+    if (shared := _used_by(item).get("kafka_session_broker")) and shared.hooks.nodes:
         shared.recover()
     yield
-    if shared and shared._nodes and vars(item.config)["_barnabas_resets"]:
+    if shared and shared.hooks.nodes and vars(item.config)["_barnabas_resets"]:
         shared.reset()
 
 

@@ -42,11 +42,11 @@ class Schemas:
         self._kafka, self._store, self._parser = kafka, Store(replicas), Parser()
 
     def _state(self) -> State:
-        with self._kafka._client() as client:
+        with self._kafka._internal.connect() as client:
             return self._store.read(client)
 
     def _clear(self) -> None:
-        with self._kafka._client() as client:
+        with self._kafka._internal.connect() as client:
             self._store.write(client, changes.clear)
 
     def register(
@@ -76,7 +76,7 @@ class Schemas:
         )
         path = f"subjects/{quote(arguments.text('subject', subject), safe='')}/versions"
         call = api.route("POST", path, body=json.dumps(given.to_json()).encode())
-        with self._kafka._client() as client:
+        with self._kafka._internal.connect() as client:
             found = self._store.write(
                 client, lambda state: call.run(changes.Context(state=state, parser=self._parser))
             )

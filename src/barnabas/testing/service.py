@@ -206,10 +206,10 @@ class Service:
         del self._output[:-_OUTPUT_BYTES_MAX]
 
     def _evict_members(self) -> None:
-        for node in list(self._kafka._nodes):
+        for node in list(self._kafka._internal.nodes):
             with suppress(RuntimeError, NoBrokerError):  # that broker is down
                 for group, member_id in node._admin_command("faults", disconnected_members=True)["members"]:
-                    with suppress(ClientError), self._kafka._client(timeout_s=6) as client:
+                    with suppress(ClientError), self._kafka._internal.connect(timeout_s=6) as client:
                         clearing.evict(client, group, member_id)
 
     def _report(self) -> str:
