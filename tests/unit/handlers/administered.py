@@ -33,15 +33,16 @@ COORDINATOR_SETTINGS = (
 )
 
 
+def _log_configs(controller):
+    configs = LogConfigs(controller.broker_configs)
+    return lambda topic: configs.of(controller.image.config(ConfigResourceType.TOPIC, topic))
+
+
 def administered(**static_configs: str) -> BrokerServices:
     """Return the services of a started broker without topics; underscores in names stand for dots."""
     node, settings = Node(), load_settings(overrides=COORDINATOR_SETTINGS)
     controller = node.start(log_dirs=",".join(DIRECTORIES), **static_configs)
-    configs = LogConfigs(controller.broker_configs)
-
-    def config_for(topic: str):
-        return configs.of(controller.image.config(ConfigResourceType.TOPIC, topic))
-
+    config_for = _log_configs(controller)
     timeline, wheel = Timeline(node.clock), TimerWheel(node.clock.monotonic_ms())
     logs = LogManager(
         disk=node.disk, clock=timeline, entropy=node.entropy, directories=DIRECTORIES, config_for=config_for
