@@ -76,7 +76,8 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
 
 def _overall(local: LocalServices) -> dict[str, object]:
     services = local.services
-    controller = services.controller
+    metadata_log = None if services.replication else services.own_controller.log
+    fast_path, metering = local.dispatcher.fast_path, local.dispatcher.metering
     cleaner = services.logs.cleaner
     return {
         "version": __version__,
@@ -94,15 +95,15 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "unopened_partitions": services.replicas.partitions.unopened_count,
         "retired_traffic": plain_value(services.replicas.partitions.retired_traffic),
         "waiting": plain_value(services.replicas.waiting_statistics()),
-        "request_paths": services.fast_path.statistics() if services.fast_path else {},
-        "postponed_produces": services.fast_path.produces.postponed if services.fast_path else 0,
+        "request_paths": fast_path.statistics() if fast_path else {},
+        "postponed_produces": fast_path.produces.postponed if fast_path else 0,
         "fetch_sessions": plain_value(services.fetch_sessions.statistics()),
         "logs": plain_value(services.logs.statistics()),
         "log_cleaner": None if cleaner is None else cleaner.statistics().figures(),
         "denials": services.authorizer.denials if services.authorizer else 0,
         "delegation_tokens": len(services.image.security.delegation_tokens),
-        "throttled": services.metering.throttled if services.metering else {},
-        "throttled_ms": services.metering.throttled_ms if services.metering else {},
+        "throttled": metering.throttled if metering else {},
+        "throttled_ms": metering.throttled_ms if metering else {},
         "tiered": services.tiered_statistics() if services.tiered_statistics else None,
         "flushes": {
             "times": plain_value(services.logs.registry.flush_times.statistics()),
@@ -110,13 +111,13 @@ def _overall(local: LocalServices) -> dict[str, object]:
         },
         "log_directories": [[directory.path, directory.online] for directory in services.logs.directories],
         "disk_space": local.disk_space(),
-        "last_backup_s": None if services.replication else last_backup_s(controller.log.log.directory),
+        "last_backup_s": None if metadata_log is None else last_backup_s(metadata_log.log.directory),
         "certificate_expiry_s": {
             name: min(certificate.not_after for certificate in tls.chain).timestamp()
             for name, tls in local.tls.items()
             if tls.chain
         },
-        "metadata_log": {} if services.replication else plain_value(controller.log.statistics()),
+        "metadata_log": {} if metadata_log is None else plain_value(metadata_log.statistics()),
         "replication": services.replication.statistics() if services.replication else None,
         "brokers": {
             "active": sum(not broker.fenced for broker in services.image.brokers.values()),

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
 from barnabas.base.limits import INLINE_ENTRIES_MAX, KEPT_NAME_CHARS_MAX, REFUSED_ENTRIES_MAX
@@ -17,18 +17,26 @@ from barnabas.fetch.session_cache import closes_session
 from barnabas.handlers import fast_path
 from barnabas.handlers.api import api_18_api_versions
 from barnabas.handlers.chunks import serve_in_chunks
-from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
+from barnabas.handlers.request import (
+    DECODED_FACTOR,
+    ENTRY_BYTES,
+    UNCOUNTED_BYTES_MAX,
+    NodeContext,
+    RequestContext,
+    Services_co,
+)
 from barnabas.handlers.request_log import RequestLogEntry
 from barnabas.handlers.request_times import RequestTimesStatistics
-from barnabas.handlers.routes import ROUTES, Route
+from barnabas.handlers.routes import ROUTES, Handle, Route
 from barnabas.handlers.seats import Seats
 from barnabas.handlers.served_version import ServedVersion
-from barnabas.handlers.services import Services
+from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import frames, messages, schema
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 if TYPE_CHECKING:
+    from barnabas.handlers.metering import Metering
     from barnabas.net.contracts import ClientConnection
 
 _log = logging.getLogger(__name__)
@@ -54,29 +62,34 @@ _BULKY_BYTES_MIN = 1280 * 1024
 _BULKY_CHUNK_SIZE = 16
 
 
-class Dispatcher:
-    """Receives the requests of a broker's listeners and passes each to its API's handler.
+class Dispatcher(Generic[Services_co]):
+    """Receives the requests of a node's listeners and passes each to its API's handler.
 
     Attributes:
         services: set before the first request. The listeners are bound earlier, because the broker registers
             their ports.
+        fast_path: is offered Produce, Fetch and OffsetCommit requests first; None on a controller.
+        metering: None until a client quota is set, and on a controller.
         listener_principals: by listener name, the principal that its connections have instead of the
             anonymous one. Only test brokers set any.
     """
 
     __slots__ = (
         "_complete_parked_fetches",
+        "_guarded_handle",
         "_make_context",
         "_routes",
         "_seats",
         "_served",
         "_served_unlimited",
         "_steps",
+        "fast_path",
         "listener_principals",
+        "metering",
         "services",
     )
 
-    services: Services
+    services: Services_co
 
     def __init__(
         self,
@@ -94,7 +107,7 @@ class Dispatcher:
             steps: spreads long requests over loop iterations; without it they run at once.
         """
         self._routes = routes
-        self._make_context: Callable[..., RequestContext] = RequestContext
+        self._make_context: Callable[..., RequestContext[Any]] = RequestContext
         self._steps = steps
         self.listener_principals: Mapping[str, str] = {}
         self._complete_parked_fetches = complete_parked_fetches
@@ -102,6 +115,15 @@ class Dispatcher:
         # Versions beyond `services.release` stay out of `_served`, so a hit there needs no further check.
         self._served_unlimited: dict[tuple[int, int], ServedVersion] = {}
         self._seats: dict[int, Seats] = {}
+        self._guarded_handle: Handle | None = None
+        self.fast_path: fast_path.FastPath | None = None
+        self.metering: Metering | None = None
+
+    def guard(self, handle: Handle) -> None:
+        """Call `handle` in place of every handler from now on, so that it can check ACLs and quotas first."""
+        self._guarded_handle = handle
+        for served in (self._served | self._served_unlimited).values():
+            served.guard(handle)
 
     def connection_opened(self, connection: "ClientConnection") -> None:
         """Give a connection its listener's principal, if any, and apply a new level of the request log."""
@@ -111,6 +133,8 @@ class Dispatcher:
     def connection_closed(self, connection: "ClientConnection") -> None:
         """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
         self.services.connection_gone(connection)
+        if self.metering is not None:
+            self.metering.connection_gone(connection)
 
     def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
         """Parse a request frame and pass it to the fast path or its handler, which may respond later.
@@ -128,11 +152,11 @@ class Dispatcher:
             context.api_version = 0
             context.respond(api_18_api_versions.unsupported_version(context))
             return
-        fast = services.fast_path
+        fast = self.fast_path
         if api_key != _PRODUCE and fast is not None and fast.produces.deferred:
             fast.produces.serve_deferred()  # they arrived earlier, so this request must see their records
-        if services.metering is not None:
-            if (metered := services.metering.admit(context, header, frame)) is None:
+        if self.metering is not None:
+            if (metered := self.metering.admit(context, header, frame, fast)) is None:
                 return
             context = metered
         if api_key in _OUTLIVE_PEER:
@@ -195,6 +219,7 @@ class Dispatcher:
         if served is None:
             seats = self._seats.setdefault(api_key, Seats(self.services.clock.monotonic_us))
             served = known[api_key, api_version] = ServedVersion(route, api_version, self._steps, seats)
+            served.guard(self._guarded_handle)
         return served
 
     def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:
@@ -221,7 +246,8 @@ class Dispatcher:
                 return
             if not closes_session(request):
                 return
-        self.services.fetches.complete_parked_fetches(connection)
+        if isinstance(self.services, BrokerServices):
+            self.services.fetches.complete_parked_fetches(connection)
 
 
 def _why_not_served(route: Route, api_version: int) -> str:
@@ -233,7 +259,7 @@ def _why_not_served(route: Route, api_version: int) -> str:
     return why
 
 
-def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: int) -> None:
+def decode_and_serve(context: NodeContext, frame: memoryview, body_offset: int) -> None:
     """Decode a request and call its handler in Python, without the C fast path.
 
     Raises:
@@ -269,7 +295,7 @@ def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:
     return min(DECODED_FACTOR * frame_bytes, frame_bytes + ENTRY_BYTES * entries_max)
 
 
-def _serve(context: RequestContext, request: messages.Message, size_bytes: int) -> None:
+def _serve(context: NodeContext, request: messages.Message, size_bytes: int) -> None:
     request_log = context.services.request_log
     if request_log.on:
         context.log_entry = RequestLogEntry(request_log, request, context.api_version)
@@ -282,7 +308,7 @@ def _serve(context: RequestContext, request: messages.Message, size_bytes: int) 
         context.serve(request)
 
 
-def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -> Steps[None]:
+def _serve_large(context: NodeContext, frame: memoryview, body_offset: int) -> Steps[None]:
     """Decode a request on a worker thread and serve it, or reject it if it exceeds its API's size limits."""
     route = context.served.route
     bound, version = route.bound, context.api_version

@@ -31,9 +31,9 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import parse_header
 from barnabas.server.broker import Broker
 from barnabas.server.hidden_settings import hidden_settings
-from barnabas.testing import odd_input
 from barnabas.testing.events import Event, Kind
-from barnabas.testing.fault_context import (
+from barnabas.testing.in_broker import odd_input
+from barnabas.testing.in_broker.fault_context import (
     DROPPED,
     INSPECTED_BYTES_MAX,
     RECORD_APIS,
@@ -41,10 +41,10 @@ from barnabas.testing.fault_context import (
     MeteredFaultContext,
     topic_list,
 )
-from barnabas.testing.group_faults import Replacements, ServiceMembers
+from barnabas.testing.in_broker.group_faults import Replacements, ServiceMembers
+from barnabas.testing.in_broker.leniencies import Leniencies
+from barnabas.testing.in_broker.log_cleanup import pending_cleanup
 from barnabas.testing.kinds import AddPartitions, Restart
-from barnabas.testing.leniencies import Leniencies
-from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER, INTERNAL_USER, SERVICE_LISTENER
 from barnabas.testing.recording import Completion, Recorder
 from barnabas.testing.rules import FaultRule, check_number
@@ -52,7 +52,7 @@ from barnabas.testing.traffic import RecentTraffic, groups_in, topic_of, topics_
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.handlers.services import Services
+    from barnabas.handlers.services import BrokerServices
     from barnabas.net.contracts import ClientConnection
     from barnabas.net.reactor import Reactor
 
@@ -166,7 +166,7 @@ class Incoming:
         event: the request's event, if the test run's history is being recorded.
     """
 
-    services: Services
+    services: BrokerServices
     connection: ClientConnection
     header: frames.RequestHeader
     frame: memoryview
@@ -400,7 +400,7 @@ class FaultDispatcher(Dispatcher):
 
     def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         self.queued.pop(connection, None)
-        metering = self.services.metering
+        metering = self.metering
         # A request that a quota holds back is delivered again, and matched then.
         if connection.listener_name == INTERNAL_LISTENER or (metering and metering.is_muted(connection)):
             endings: Sequence[Callable[[], None]] = ()
@@ -482,8 +482,8 @@ class FaultDispatcher(Dispatcher):
         self, rule: FaultRule | None, failed: messages.Message | None, completion: Completion | None
     ) -> None:
         self._make_context = partial(FaultContext, self, rule, failed, completion)
-        if self.services.metering is not None:
-            self.services.metering.make_context = partial(MeteredFaultContext, self, rule, failed, completion)
+        if self.metering is not None:
+            self.metering.make_context = partial(MeteredFaultContext, self, rule, failed, completion)
 
     def is_installed(self, rule: FaultRule | None) -> bool:
         return any(one is rule for one in self._rules.values())
