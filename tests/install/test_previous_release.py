@@ -53,13 +53,17 @@ def documented_commands(release):
     """Return each command of the command-line reference with its options."""
     _, shared, *sections = re.split(r"(?m)^#{2,3} ", (release / "docs/reference/cli.md").read_text())
     spellings = {names[-1]: names for names in option_lines(shared)}
-    commands = {}
+    commands, of_group = {}, {}
     for section in sections:
+        command, after_help = section.partition("\n")[0], section.rpartition("```")[2]
         own = option_lines(section.partition("\nOptions:\n")[2])
         # After its help text, a section names the options that are described elsewhere.
-        for name in re.findall(f"`({OPTION})`", section.rpartition("```")[2]):
-            own.append(spellings.get(name, [name]))
-        commands[section.partition("\n")[0]] = {name for names in own for name in names}
+        named = [spellings.get(name, [name]) for name in re.findall(f"`({OPTION})`", after_help)]
+        if "Each of its commands" in after_help:
+            of_group[command] = named
+        else:
+            own += named + of_group.get(command.rpartition(" ")[0], [])
+        commands[command] = {name for names in own for name in names}
     return commands
 
 
@@ -87,6 +91,7 @@ def test_the_documented_message_classes_exist(release):
 def test_the_documented_commands_and_their_options_exist(release):
     documented = documented_commands(release)
     assert {"-b", "--timeout", "-g", "--exit-at-end"} <= documented["barnabas consume"]
+    assert {"-b", "--timeout", "--exclude-internal"} <= documented["barnabas topics list"]
     current = dict(current_commands(root, "barnabas"))
     assert sorted(documented.keys() - current.keys()) == []
     missing = [
