@@ -1,5 +1,6 @@
 """Generate docs/reference/configuration.md from the config definitions."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 
@@ -29,6 +30,13 @@ that is set applies.
 acknowledged. `serve --no-sync` and temporary brokers use Apache Kafka's default, 9223372036854775807.
 """
 
+GROUP_LIMIT = re.compile(r"(Minimum|Maximum) .+ configurable for a \w+ group\.")
+"""The description of a broker config that only limits a group config."""
+GROUP_LIMITS_TEXT = """\
+Each of these keys is the minimum or maximum of a [group config](#group-configs). For example,
+`group.share.max.session.timeout.ms` limits `share.session.timeout.ms`.
+"""
+
 AUTHORIZER_KEYS = ("allow.everyone.if.no.acl.found", "super.users")
 """Apache Kafka reads these without declaring them as broker configs."""
 
@@ -45,15 +53,17 @@ def _section(title: str, table: ConfigTable) -> Iterator[str]:
     yield f"## {title} configs\n"
     applied = by_status.pop(APPLIED, [])
     if table is BROKER:
-        yield "| Key | Type | Default | Description |\n|---|---|---|---|"
-        yield from (_row(key) for key in applied if key.description)
-        yield ""
+        yield from _broker_tables([key for key in applied if key.description])
     elif applied:
         yield "| Key | Type | Default | Description | Broker config for the default |\n|---|---|---|---|---|"
-        yield from (f"{_row(key)} {_broker_defaults(table, key)} |" for key in applied)
+        for key in applied:
+            cluster_note = " Only in a cluster." if key.status == SINGLE_NODE else ""
+            yield f"| {_cells(key)} | {_description(key)}{cluster_note} | {_broker_defaults(table, key)} |"
         yield ""
     if not by_status:
         return
+    if table is BROKER:
+        yield "### Refused or without effect\n"
     yield "| Status | Reason | Keys |\n|---|---|---|"
     for status in sorted(by_status, reverse=True):
         names = ", ".join(f"`{definition.name}`" for definition in by_status[status])
@@ -61,20 +71,42 @@ def _section(title: str, table: ConfigTable) -> Iterator[str]:
     yield ""
 
 
-def _row(key: ConfigDefinition) -> str:
+def _broker_tables(keys: list[ConfigDefinition]) -> Iterator[str]:
+    limits = [key for key in keys if GROUP_LIMIT.fullmatch(_description(key))]
+    in_cluster = [key for key in keys if key.status == SINGLE_NODE]
+    yield from _described([key for key in keys if key not in limits + in_cluster])
+    yield "### Only in a cluster\n"
+    yield from _described(in_cluster)
+    yield "### Limits of group configs\n"
+    yield GROUP_LIMITS_TEXT
+    yield "| Key | Type | Default |\n|---|---|---|"
+    yield from (f"| {_cells(key)} |" for key in limits)
+    yield ""
+
+
+def _described(keys: list[ConfigDefinition]) -> Iterator[str]:
+    yield "| Key | Type | Default | Description |\n|---|---|---|---|"
+    yield from (f"| {_cells(key)} | {_description(key)} |" for key in keys)
+    yield ""
+
+
+def _cells(key: ConfigDefinition) -> str:
+    """Return the table cells with a config's name, type and default."""
     kind = key.type.lower()
     if allowed := _allowed(key):
         kind += f" ({allowed})"
     broker_name = TOPIC_SYNONYMS[key.name][0][0] if key.name in TOPIC_SYNONYMS else key.name
     default = SHIPPED.get(broker_name, key.default_text)
+    return f"`{key.name}` | {kind} | {f'`{default}`' if default else ''}"
+
+
+def _description(key: ConfigDefinition) -> str:
     notes = {
         "Dynamic.": _is_dynamic(key),
-        "Only in a cluster.": key.status == SINGLE_NODE,
         "Per listener.": "listener" in key.flags,
         "Barnabas only.": "own" in key.flags and key.name not in AUTHORIZER_KEYS,
     }
-    text = " ".join([key.description, *(note for note in notes if notes[note])])
-    return f"| `{key.name}` | {kind} | {f'`{default}`' if default else ''} | {text} |"
+    return " ".join([key.description, *(note for note in notes if notes[note])])
 
 
 def _broker_defaults(table: ConfigTable, key: ConfigDefinition) -> str:

@@ -1,6 +1,7 @@
 """Generate docs/reference/metrics.md from the definitions: `python -m tools.generate.metrics [--check]`."""
 
 from barnabas.operations.web.metrics.broker import AREAS
+from barnabas.operations.web.metrics.definition import MetricInfo
 from tools.generate.output import ROOT, write_or_check
 
 PAGE = ROOT / "docs" / "reference" / "metrics.md"
@@ -10,17 +11,26 @@ HEADER = """# Metrics reference
 
 Metrics with a Kafka MBean are named as the Prometheus JMX exporter names them, and `kafka_consumergroup_*` as
 kafka_exporter does. Quantiles cover the last five minutes.
+
+A metric is a counter if its name ends in `_total`, and otherwise a gauge, unless its row gives a type.
 Counters whose names lack `_total` have type `unknown`."""
 
 
 def render() -> str:
     lines = [HEADER]
     for area, rows in AREAS.items():
-        lines.append(f"\n## {area}\n\n| Metric | Type | Description | Kafka MBean |\n|---|---|---|---|")
-        for info in rows:
-            bean = f"`{info.bean}`" if info.bean else "-"
-            lines.append(f"| `{info.shown_name}` | {info.kind} | {info.help} | {bean} |")
+        lines.append(f"\n## {area}")
+        if with_bean := [f"{_row(info)} `{info.bean}` |" for info in rows if info.bean]:
+            lines += ["\n| Metric | Description | Kafka MBean |\n|---|---|---|", *with_bean]
+        if others := [_row(info) for info in rows if not info.bean]:
+            lines += ["\n| Metric without an MBean | Description |\n|---|---|", *others]
     return "\n".join(lines) + "\n"
+
+
+def _row(info: MetricInfo) -> str:
+    usual_kind = "counter" if info.shown_name.endswith("_total") else "gauge"
+    kind = "" if info.kind == usual_kind else f" ({info.kind})"
+    return f"| `{info.shown_name}`{kind} | {info.help} |"
 
 
 if __name__ == "__main__":
