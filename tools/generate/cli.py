@@ -113,7 +113,8 @@ def _most_repeated(
     options: dict[click.Option, HelpRecord], described: dict[str, list[HelpRecord]]
 ) -> tuple[str, list[click.Option]] | None:
     """Return the earlier command that describes the most of these options, and those options."""
-    found, most = None, REPEATED_MIN - 1
+    found: tuple[str, list[click.Option]] | None = None
+    most = REPEATED_MIN - 1
     for command, records in described.items():
         same = [option for option, record in options.items() if record in records]
         if len(same) > most:
