@@ -33,6 +33,11 @@ def choose(tcp, name):
         ("bbr", "192.0.2.1", "192.0.2.1", "reno"),
         ("bbr", "192.0.2.1", "192.0.2.127", "bbr"),
         ("bbr", "2001:db8::1", "2001:db8::2", "bbr"),
+        ("bbr", "127.0.0.1", None, "reno"),
+        ("bbr", "::1", None, "reno"),
+        ("bbr", "0.0.0.0", None, "bbr"),
+        ("bbr", "::", None, "bbr"),
+        ("bbr", "192.0.2.1", None, "bbr"),
         ("cubic", "127.0.0.1", "127.0.0.1", "cubic"),
     ],
 )
@@ -43,7 +48,14 @@ def test_only_bbr_over_loopback_is_replaced(system, own_host, peer_host, expecte
         assert algorithm(tcp) == expected
 
 
-def test_a_listener_keeps_bbr_while_its_connection_over_loopback_gets_reno():
+def test_a_listener_on_loopback_never_has_bbr():
+    running = Running()
+    listener = running.listen(Handler(echo))
+    with running, socket.fromfd(listener.fd, socket.AF_INET, socket.SOCK_STREAM) as listening:
+        assert not algorithm(listening).startswith("bbr")
+
+
+def test_a_listener_with_bbr_keeps_it_while_its_connection_over_loopback_gets_reno():
     running, handler = Running(), Handler(echo)
     listener = running.listen(handler)
     with socket.fromfd(listener.fd, socket.AF_INET, socket.SOCK_STREAM) as listening:

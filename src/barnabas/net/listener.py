@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener_config import OS_DEFAULT_BUFFER, FetchMode, ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
-from barnabas.system.sockets import fail_when_silent, limit_unsent_bytes, own_address
+from barnabas.system.sockets import fail_when_silent, limit_unsent_bytes, own_address, stop_pacing_over_loopback
 
 log = logging.getLogger(__name__)
 
@@ -229,6 +229,7 @@ def _bind_to(config: ListenerConfig, family: int, address: tuple[str, int]) -> s
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, config.socket_send_buffer_bytes)
         elif config.tls is not None or config.fetch_mode is FetchMode.HEAP:
             limit_unsent_bytes(sock, UNSENT_BYTES_MAX)
+        stop_pacing_over_loopback(sock, address[0])
         sock.setblocking(False)
         sock.bind(address)
     except OSError as error:

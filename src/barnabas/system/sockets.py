@@ -88,12 +88,17 @@ def limit_unsent_bytes(tcp: socket.socket, size_bytes: int) -> None:
             tcp.setsockopt(socket.IPPROTO_TCP, _LINUX_TCP_NOTSENT_LOWAT, size_bytes)
 
 
-def stop_pacing_over_loopback(tcp: socket.socket, own_host: str, peer_host: str) -> None:
-    """On Linux, give a connection over loopback reno in place of BBR. Any user may choose reno.
+def stop_pacing_over_loopback(tcp: socket.socket, own_host: str, peer_host: str | None = None) -> None:
+    """On Linux, give a socket that sends only over loopback reno in place of BBR. Any user may choose reno.
 
-    BBR paces its sends with kernel timers. Over loopback they avoid no queue, and halve the rate.
+    BBR paces its sends with kernel timers. Over loopback they avoid no queue, and halve the rate. Linux keeps
+    those timers for a connection that began with BBR, at a higher rate, so a listener gains the most.
+
+    Args:
+        peer_host: None for a listener.
     """
-    if features.IS_LINUX and (peer_host == own_host or peer_host.startswith("127.")):
+    host = own_host if peer_host is None else peer_host
+    if features.IS_LINUX and (host == "::1" or host.startswith("127.") or peer_host == own_host):
         with suppress(OSError):  # a sandbox or a Unix socket lacks the option
             if tcp.getsockopt(socket.IPPROTO_TCP, _LINUX_TCP_CONGESTION, 16).startswith(b"bbr"):
                 tcp.setsockopt(socket.IPPROTO_TCP, _LINUX_TCP_CONGESTION, b"reno")
