@@ -14,7 +14,12 @@ from dataclasses import dataclass, replace
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener_config import OS_DEFAULT_BUFFER, FetchMode, ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
-from barnabas.system.sockets import fail_when_silent, limit_unsent_bytes, own_address, stop_pacing_over_loopback
+from barnabas.system.sockets import (
+    fail_when_silent,
+    limit_unsent_bytes,
+    own_address,
+    stop_pacing_over_loopback,
+)
 
 log = logging.getLogger(__name__)
 
