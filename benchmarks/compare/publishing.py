@@ -183,7 +183,7 @@ def readme_section(results: Results) -> str:
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
     if "TCP bbr" in results.about().get("Hardware", ""):
         notes.append(
-            "The lead in catching up depends on this machine's congestion control, BBR; see"
+            "This machine's congestion control is BBR, which affects the rate of catching up; see"
             " [the same row without it](docs/benchmarks.md#catching-up-with-and-without-pacing)."
         )
     if failed := results.failed_workloads():
