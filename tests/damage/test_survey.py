@@ -13,6 +13,7 @@ from tests.damage.files_on_disk import (
     create,
     doctor,
     findings,
+    run,
     segment,
     served,
     serving,
@@ -86,6 +87,22 @@ def test_a_corrupt_record_in_a_swap_file_is_repaired_and_the_replaced_segments_a
     assert served(data) == [offset for offset in range(5, 100) if offset != 10]
     (backup,) = data.parent.glob("data.doctor-*")
     assert [segment(backup, base_offset).read_bytes() for base_offset in (0, 30)] == replaced
+
+
+def test_a_backup_with_a_complete_swap_file_is_sound_and_can_be_restored(swap, tmp_path):
+    backup, restored = tmp_path / "backup", tmp_path / "restored"
+    assert run("backup", swap.parent.parent, backup)[0] == 0
+    assert problems(backup) == []
+    assert run("restore", backup, restored)[0] == 0
+    assert served(restored) == list(range(5, 100))
+
+
+def test_a_repair_takes_the_segments_that_a_swap_replaces_off_a_backups_list(swap, tmp_path):
+    backup = tmp_path / "backup"
+    assert run("backup", swap.parent.parent, backup)[0] == 0
+    zero(backup, 70)
+    assert doctor(backup, "--repair", "drop-batches")[0] == 0
+    assert served(backup) == [offset for offset in range(5, 100) if offset != 70]
 
 
 def test_a_swap_file_that_keeps_its_log_from_opening_is_reported(swap):

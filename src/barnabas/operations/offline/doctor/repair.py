@@ -404,6 +404,8 @@ def _has_changed(disk: Disk, plan: Plan, path: str) -> bool:
     """Whether a plan has changed a file, or dealt with its loss."""
     if os.path.dirname(path) != plan.target.path:
         return False
+    if os.path.basename(path) in plan.report.swaps.replaced:
+        return True
     is_rewritten = path in plan.torn or any(path == rewrite.path for rewrite in plan.rewrites)
     return is_rewritten or not path.endswith(LOG_SUFFIX) or (plan.rebuild and not disk.exists(path))
 
