@@ -116,6 +116,21 @@ def test_a_swap_file_that_keeps_its_log_from_opening_is_reported(swap):
     assert served(data) == list(range(100))
 
 
+@pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
+def test_a_repair_leaves_alone_a_log_whose_swap_file_cannot_be_read(swap, mode):
+    remove_replaced(data := swap.parent.parent)
+    with swap.open("r+b") as file:
+        file.seek(5 * BATCH_BYTES)
+        file.write(bytes(BATCH_BYTES))
+    before = contents(data)
+    code, output = doctor(data, "--repair", mode)
+    assert contents(data) == before
+    assert (code, f"rename it to {segment(data, 0).name}" in output) == (1, True)
+    swap.rename(segment(data, 0))
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    assert served(data) == [offset for offset in range(5, 100) if offset != 10]
+
+
 @pytest.mark.parametrize("records", [10, 150])
 def test_the_checkpoints_are_neither_compared_with_nor_fitted_to_another_topics_log(tmp_path, records):
     data, other = filled(tmp_path / "data"), filled(tmp_path / "other", records)

@@ -86,10 +86,7 @@ from barnabas.storage.segment import (
     TRANSACTION_INDEX_SUFFIX,
     file_stem,
 )
-from barnabas.storage.swap_files import (
-    LEFT_BY_SWAPS,
-    is_left_by_restore,
-)
+from barnabas.storage.swap_files import LEFT_BY_SWAPS, SWAP_SUFFIX, is_left_by_restore
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.storage.verifier import Flaw, epoch_at
 from barnabas.system.disk import Disk
@@ -227,7 +224,7 @@ def _report_swaps(target: PartitionToExamine, report: PartitionReport, survey: D
         name, error = survey.swaps.corrupt
         cause = (
             f"startup cannot finish this compaction: {error}; move the file away if the segments that it "
-            "replaces are still there"
+            f"replaces are still there, and otherwise rename it to {name.removesuffix(SWAP_SUFFIX)}"
         )
         report.add(damage("log", f"{target.path}/{name}", cause))
         return

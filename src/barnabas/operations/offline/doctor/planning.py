@@ -95,7 +95,9 @@ def plan_repair(
         mode, is_older = "lossless", False
     verdict, findings, batches = report.verdict, report.findings, batches or {}
     has_wrong_id = any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings)
-    needs_operator = (has_wrong_id and report.topic_id) or any(map(is_overlap, findings))
+    needs_operator = (
+        (has_wrong_id and report.topic_id) or report.swaps.corrupt or any(map(is_overlap, findings))
+    )
     has_old_records = any(f.kind == OLD_FORMAT and f.severity is Severity.START for f in findings)
     if verdict is None or needs_operator or has_old_records or not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
