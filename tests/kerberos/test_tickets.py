@@ -586,8 +586,11 @@ def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(o
     old, path = tmp_path / "old.keytab", tmp_path / "data" / KERBEROS_PAUSE_FILE
     new = outdate(own_realm, "alice", old)
 
+    owners = []
+
     def has_ticket():
         owner = tickets.TicketOwner("alice", gss.principal_keys("alice", str(old)), None, str(path.parent))
+        owners.append(owner)
         with suppress(AuthenticationError):
             return bool(owner.ticket("kafka", "localhost"))
         assert "the KDC rejects the key" in owner.problem
@@ -607,6 +610,7 @@ def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(o
         content, count = re.subn(b"(?s)(?<=%b)...." % realm_and_name, b"time", old.read_bytes())
         assert count
         old.write_bytes(content)
+        owners[0]._check_problem()  # as its thread does every second
     elif change != "none":
         pause["rejected_s"] += -3601 if change == "time has passed" else 10**8
         path.write_text(json.dumps({name: pause}))

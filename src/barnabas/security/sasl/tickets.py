@@ -250,7 +250,7 @@ class TicketOwner:
         if not self.problem or self._keys is None:
             return
         with suppress(OSError):  # the keytab is being replaced
-            if self._keys.refresh() != self._tried_keys:
+            if checksum_of(self._keys.refresh()) != checksum_of(self._tried_keys):
                 self._forget_failures()
         if time.monotonic() >= max(self._retry_s, self._paused_until_s):
             self._renew(self._keys)
