@@ -91,7 +91,7 @@ def test_a_login_module_that_java_accepts_gets_a_ticket(realm, tmp_path, options
 
     Credentials(usage="initiate", store={"client_keytab": login.keytab, "ccache": cache})
     options = {name: text.format(keytab=login.keytab, cache=cache) for name, text in options.items()}
-    client = kerberos_client(lambda _: None, options | {"principal": login.principal})
+    client = kerberos_client(lambda _: None, options | {"principal": login.principal}, None)
     assert next(client.exchange("localhost"))()[1].token
 
 

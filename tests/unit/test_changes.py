@@ -146,14 +146,16 @@ def test_each_packages_files_choose_that_packages_own_tests():
     project = Path(__file__).parents[2]
     checkout, tests = Checkout(project), project / "tests"
     for folder in sorted({path.parent for path in (project / "src/barnabas").glob("*/**/*.py")}):
-        package = folder.relative_to(project / "src/barnabas").parts[0]
+        package = checkout._package_of(max(folder.glob("*.py")))
+        parts = folder.relative_to(project / "src/barnabas").parts
+        units = tests.joinpath("unit", *parts[: parts.index(package) + 1])
         own = set((tests / package).glob("test_*.py"))
         for pattern in _TESTS_OF_PACKAGE.get(package, ()):
             matches = {path for path in tests.glob(pattern) if path.name.startswith("test_")}
             assert matches, pattern
             own |= matches
         chosen = checkout.closest_tests(max(folder.glob("*.py")))
-        has_unit_tests = any(path.is_relative_to(tests / "unit" / package) for path in chosen)
+        has_unit_tests = any(path.is_relative_to(units) for path in chosen)
         assert own <= chosen, folder
-        assert has_unit_tests == (tests / "unit" / package).is_dir(), folder
+        assert has_unit_tests == units.is_dir(), folder
         assert own or has_unit_tests or package == "base", f"list the tests of {package} in tests/changes.py"
