@@ -146,7 +146,7 @@ class Faults:
         self._append(topic_id, b"kept", 100)
         self._wait_for_isr(everybody)
         victim.stop()
-        self._append(topic_id, b"lost", 200)
+        self._append(topic_id, b"lost", 200, first_sequence=100)
         eventually(
             lambda: all(_checkpoint(node, HIGH_WATERMARK_FILE, (RECREATED, 0)) == 200 for node in others),
             "high watermark checkpoints",
@@ -332,8 +332,12 @@ class Faults:
             "the topic's deletion",
         )
 
-    def _append(self, topic_id, value, count):
-        for sequence in range(0, count, 100):  # idempotent, so that retries are safe
+    def _append(self, topic_id, value, end_sequence, first_sequence=0):
+        """Append as one idempotent producer, so that retries are safe.
+
+        A later call must continue the sequence, because a broker refuses other records under a used one.
+        """
+        for sequence in range(first_sequence, end_sequence, 100):
             batch = build_batch([value] * 100, producer_id=1 << 40, producer_epoch=0, base_sequence=sequence)
             self._insist(lambda: self.cluster.leader(RECREATED), requests.produce(topic_id, 0, batch))
 
