@@ -116,9 +116,10 @@ class Verifier:
             if have - at < HEADER_BYTES:
                 wanted = min(self._piece_bytes, max(end - position, HEADER_BYTES), self.size - position)
                 piece, at = memoryview(self.read(position, wanted)), 0
-                if (have := len(piece)) < HEADER_BYTES:
+                if len(piece) < HEADER_BYTES:
                     self._stop(*_header_flaw(piece, self.size - position))
                     return
+                have = min(len(piece), end - position)  # a header read past `end` can be a whole batch
             header = unpack_from(piece, at)
             base, size, delta = header[0], header[1] + LOG_OVERHEAD_BYTES, header[6]
             if header[3] != MAGIC or size < HEADER_BYTES or at + size > have:
