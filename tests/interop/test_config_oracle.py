@@ -9,6 +9,7 @@ from harness.broker import BarnabasBroker
 from harness.kafka import ApacheKafka
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.support.sync_default import without_default_syncs
 
 pytestmark = [pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(900)]
 
@@ -81,6 +82,11 @@ TABLES = {
 }
 
 
+class OurWire(Wire):
+    def ask(self, *arguments, **options):
+        return without_default_syncs(super().ask(*arguments, **options))
+
+
 def alter(wire, kind, resource, operation, values):
     make = m.IncrementalAlterConfigsRequestAlterableConfig
     configs = [make(name=name, config_operation=operation, value=value) for name, value in values.items()]
@@ -106,10 +112,10 @@ def describe(wire, kind, resource, names=None):
     }
 
 
-def outcomes(broker):
+def outcomes(broker, connect):
     """Return each change's error code and the config's description after it, and all inherited values."""
     found = {}
-    with Wire(broker.port, 60) as wire:
+    with connect(broker.port, 60) as wire:
 
         def settle():  # Kafka responds before a change is visible
             marker = str(100 + len(found))
@@ -151,9 +157,9 @@ def outcomes(broker):
 
 def test_error_codes_values_sources_and_synonyms_match_kafka(tmp_path):
     with ApacheKafka(tmp_path / "kafka", overrides=STATIC) as kafka:
-        theirs = outcomes(kafka)
+        theirs = outcomes(kafka, Wire)
     with BarnabasBroker(tmp_path / "ours", overrides=STATIC) as broker:
-        ours = outcomes(broker)
+        ours = outcomes(broker, OurWire)
     different = {key: f"{ours.get(key)} != {one}" for key, one in theirs.items() if ours.get(key) != one}
     assert different.keys() == DIFFERENT, "\n".join(map(str, different.items()))
     assert ours.keys() == theirs.keys()

@@ -65,12 +65,11 @@ class Pair:
         self.metadata_dir = directory / "metadata"
         shared = {
             **CONFIGS,
+            **AUTHORIZED,
             "log.dirs": ",".join(map(str, self.roots)),
             "metadata.log.dir": str(self.metadata_dir),
         }
-        self.theirs = ApacheKafka(
-            directory / "theirs", data_dir=self.metadata_dir, overrides={**shared, **AUTHORIZED}
-        )
+        self.theirs = ApacheKafka(directory / "theirs", data_dir=self.metadata_dir, overrides=dict(shared))
         if how == "configured-voters":
             voters = {"controller.quorum.voters": f"1@127.0.0.1:{self.theirs.controller_port}"}
             self.theirs._overrides |= voters
@@ -156,7 +155,7 @@ def rule() -> AclBinding:
     )
 
 
-def secrets_of(broker: ApacheKafka) -> tuple[list[str], int, int]:
+def secrets_of(broker: BarnabasBroker | ApacheKafka) -> tuple[list[str], int, int]:
     """Users, the number of ACLs, the number of quotas."""
     admin = cluster_state.admin_of(broker)
     every = AclBindingFilter(
@@ -194,6 +193,7 @@ def test_directories_that_kafka_formatted_with_various_options_move_between_both
 
     ours.start()
     assert features(ours.port) == upgraded
+    assert secrets_of(ours) == held
     pair.check(ours)
     pair.producer.write(ours, 3)
     # Our snapshot must also preserve the records that Apache Kafka wrote.

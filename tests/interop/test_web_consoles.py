@@ -11,6 +11,7 @@ import pytest
 from harness.broker import BarnabasBroker
 from harness.kafka import ApacheKafka, running
 from harness.kafka_tools import KafkaTools
+from tests.support.sync_default import OUR_DEFAULT
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(180)]
 
@@ -25,8 +26,6 @@ ELSEWHERE = (
     "node.id",
 )
 """Configs whose values say where a broker runs."""
-OUR_DEFAULT = {"log.flush.interval.messages": "1"}
-"""Only Apache Kafka gets this setting, and must then describe it as Barnabas does by default."""
 
 
 @pytest.fixture(scope="module")

@@ -87,6 +87,13 @@ def test_only_the_owner_and_renewers_renew_or_expire_a_token_within_its_lifetime
     alice, bob, carol = map(either.connect, ("alice", "bob", "carol"))
     assert create(alice, "Group:bob").error_code == ErrorCode.INVALID_PRINCIPAL_TYPE
     token = create(alice, "User:bob", lifetime_ms=2 * DAY_MS)
+
+    def is_known_to_the_controller():
+        # Kafka's controller looks tokens up in a cache that lags its log. A renewal that it accepts in that
+        # time stores a removed token again, so ask as a user whose renewal is always refused.
+        return renew(carol, token).error_code != ErrorCode.DELEGATION_TOKEN_NOT_FOUND
+
+    wait_until(is_known_to_the_controller, "the new token")
     for change in renew, expire:
         refused = change(carol, token)
         assert (refused.error_code, refused.expiry_timestamp_ms) == (
@@ -97,7 +104,8 @@ def test_only_the_owner_and_renewers_renew_or_expire_a_token_within_its_lifetime
     assert in_ms(renew(alice, token, 2**62)) == DAY_MS
     assert expire(bob, token, 2**63 - 1).expiry_timestamp_ms == token.max_timestamp_ms
     assert in_ms(expire(bob, token)) == 0
-    wait_until(lambda: renew(alice, token).error_code == ErrorCode.DELEGATION_TOKEN_NOT_FOUND, "the removal")
+    wait_until(lambda: not is_known_to_the_controller(), "the removal")
+    assert renew(alice, token).error_code == ErrorCode.DELEGATION_TOKEN_NOT_FOUND
     wait_until(lambda: token.token_id not in described(alice), "the removal")
     with pytest.raises(AuthenticationError):
         either.connect(credentials(token))

@@ -9,8 +9,10 @@ import hashlib
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
+from harness.cluster import BARNABAS
 from tests.cluster import requests
 from tests.cluster.old_cluster.clients import ask_as, can_log_in
+from tests.support.sync_default import without_default_syncs
 
 TOPIC_RESOURCE, BROKER_RESOURCE = 2, 4
 DEFAULT_SOURCE = 5
@@ -97,7 +99,10 @@ def _configs(node, topics):
         )
         for kind, name in wanted
     ]
-    for result in node.ask(m.DescribeConfigsRequest(resources=resources)).results:
+    response = node.ask(m.DescribeConfigsRequest(resources=resources))
+    if node.kind == BARNABAS:
+        response = without_default_syncs(response)
+    for result in response.results:
         assert result.error_code == 0, result
         for config in result.configs:
             is_default = config.config_source == DEFAULT_SOURCE

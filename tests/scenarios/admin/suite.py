@@ -12,12 +12,8 @@ from functools import partial
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
-from barnabas.config.definitions import ConfigSource
-from barnabas.config.syncing import FLUSH_MESSAGES, NEVER
 from barnabas.protocol.messages import (
     BY_KEY,
-    CreateTopicsResponse,
-    DescribeConfigsResponse,
     InitProducerIdResponse,
     Message,
 )
@@ -29,6 +25,7 @@ from tests.scenarios.admin.step import Known
 from tests.scenarios.admin.topics import ending_steps, topic_steps
 from tests.scenarios.exchange import Exchange, Recording
 from tests.scenarios.suite import STALE, Pair, Suite
+from tests.support.sync_default import without_default_syncs
 
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 
@@ -83,21 +80,6 @@ def pairs(_name: str, *results: Any) -> list[Pair]:
     theirs, ours = map(responses, results)
     assert theirs.keys() == ours.keys(), STALE
     return [Pair(*step, theirs[step], without_default_syncs(ours[step])) for step in ours]
-
-
-def without_default_syncs(response: Any) -> Message:
-    """Take the built-in `log.flush.interval.messages=1` out of a response, which must then equal Kafka's."""
-    built_in = ("1", ConfigSource.STATIC_BROKER_CONFIG)
-    if isinstance(response, CreateTopicsResponse | DescribeConfigsResponse):
-        resources = response.topics if isinstance(response, CreateTopicsResponse) else response.results
-        for config in (config for resource in resources for config in resource.configs or ()):
-            if config.name not in ("flush.messages", FLUSH_MESSAGES):
-                continue
-            if (config.value, config.config_source) == built_in:
-                config.value, config.config_source = str(NEVER), ConfigSource.DEFAULT_CONFIG.value
-            if isinstance(response, DescribeConfigsResponse):
-                config.synonyms = [one for one in config.synonyms if (one.value, one.source) != built_in]
-    return response
 
 
 ADMIN = Suite(

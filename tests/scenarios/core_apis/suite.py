@@ -8,6 +8,7 @@ from tests.scenarios.core_apis import cluster, produce, read
 from tests.scenarios.core_apis.differences import ALLOWED
 from tests.scenarios.suite import STALE, Pair, Suite
 from tests.support.recording_client import Plain, RecordingClient
+from tests.support.sync_default import as_on_kafka
 
 SITUATIONS: dict[str, Callable[[RecordingClient], None]] = {
     f"{module.__name__.rpartition('.')[2]}-{situations.__name__}": situations
@@ -31,17 +32,18 @@ def pairs(_name: str, theirs: Plain, ours: Plain) -> Iterator[Pair]:
     assert theirs.keys() == ours.keys(), STALE
     for request in theirs:
         api, _, scenario = request.partition(" ")
-        yield Pair(api, scenario, theirs[request], without_default_syncs(api, ours[request]))
+        yield Pair(api, scenario, theirs[request], _as_on_kafka(api, ours[request]))
 
 
-def without_default_syncs(api: str, response: Plain) -> Plain:
-    """Take the built-in `flush.messages=1` out of a CreateTopics response, which must then equal Kafka's."""
+def _as_on_kafka(api: str, response: Plain) -> Plain:
+    """Apply `sync_default.py` to a CreateTopics response in its recorded form."""
     if api != "CreateTopics" or not isinstance(response, dict):
         return response
     response = deepcopy(response)
     for config in (config for topic in response["topics"] for config in topic["configs"] or ()):
-        if (config["name"], config["value"], config["config_source"]) == ("flush.messages", "1", 4):
-            config |= {"value": str(2**63 - 1), "config_source": 5}
+        config["value"], config["config_source"] = as_on_kafka(
+            config["name"], config["value"], config["config_source"]
+        )
     return response
 
 
