@@ -185,6 +185,18 @@ def test_r17_a_purge_succeeds_after_a_follower_has_raised_its_own_log_start(stag
     assert (deleted.error_code, deleted.low_watermark) == (0, 3)
 
 
+@pytest.mark.parametrize("power", [False, True])
+def test_r17_a_follower_that_crashes_keeps_a_purge_that_it_has_confirmed(stage, power):
+    stage.produce(b"b", b"c")
+    stage.run_for(1000)
+    stage.replica(2).log.flush()
+    assert stage.result(1, requests.delete_records(TOPIC, 3)).low_watermark == 3
+    stage.kill(2, power=power)
+    with stage.holding(2, 1):
+        stage.start(2)
+        assert stage.replica(2).log.log_start_offset == 3
+
+
 @pytest.mark.parametrize("start", [3, 4, 6])
 def test_r12_r17_a_follower_behind_the_log_start_restarts_there_kafka_9491(stage, start):
     stage.stop(3)

@@ -69,7 +69,7 @@ class Following:
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
         reported_start: the log start offset that the leader's session has.
-        stored_start: of a tiered log, the log start offset to report while a newer one is being stored.
+        stored_start: the log start offset to report while a newer one is being stored.
         leader_start: the leader's log start offset in its last response.
     """
 
@@ -361,7 +361,7 @@ class ReplicaFetcher:
             self._changed[one.key] = None
         if partition.follow_watermarks(data.high_watermark, data.log_start_offset):
             self._replicas.bounds_moved(partition)
-        if log.remote and one.stored_start is None and log.log_start_offset > one.reported_start:
+        if one.stored_start is None and log.log_start_offset > one.reported_start:
             self._store_start(one, one.reported_start)
         if one.start_to_report != one.reported_start:  # a purge waits for it
             self._changed[one.key] = None
@@ -370,7 +370,7 @@ class ReplicaFetcher:
         one.has_fetched = True
 
     def _store_start(self, one: Following, stored: int) -> None:
-        """Confirm a purge only once a crash cannot undo it, because the store may not have it yet."""
+        """Confirm a purge only once a crash cannot undo it, because this replica may lead next (R17)."""
         one.stored_start, start = stored, one.partition.log.log_start_offset
 
         def done() -> None:
