@@ -152,9 +152,8 @@ def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str
     notes = log_notes.read_segments(disk, path)
     before = next((one for one in reversed(notes) if one.next_base == first), None)
     if before is None:  # a power failure took its note, or Apache Kafka closed it
-        is_noted = any(one.next_base > one.base_offset == max(deleted) for one in notes)
         return (
-            not is_noted
+            not _is_noted(disk, path, max(deleted), notes)
             and not evidence.compacted
             and _reaches(disk, path, max(deleted), evidence.deleted_to)
         )
@@ -165,6 +164,16 @@ def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str
         sizes = list(dict.fromkeys(sizes))  # a power failure during a rewrite of the notes repeats some
     renamed = file_stem(path, before.base_offset) + LOG_SUFFIX + DELETED_SUFFIX
     return len(sizes) == 1 or (disk.exists(renamed) and disk.size(renamed) not in sizes[:-1])
+
+
+def _is_noted(disk: Disk, path: str, base_offset: int, notes: Iterable[log_notes.SegmentNote]) -> bool:
+    """Whether a note names the successor of a deleted segment.
+
+    A note with another size is from before a truncation. A power failure can keep it and take the newer one.
+    """
+    sizes = {one.size for one in notes if one.next_base > one.base_offset == base_offset}
+    renamed = file_stem(path, base_offset) + LOG_SUFFIX + DELETED_SUFFIX
+    return disk.size(renamed) in sizes if disk.exists(renamed) else bool(sizes)
 
 
 def _reaches(disk: Disk, path: str, base_offset: int, start: int) -> bool:
