@@ -28,7 +28,7 @@ from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.system.worker import run_inline
 from harness.wire import decode_response
 from tests.fast_path.reference import without_extension
-from tests.fast_path.stage import Client, Coordinator, Racks, running
+from tests.fast_path.stage import Client, Coordinator, JobOrder, Racks, running
 from tests.fast_path.steady import latest_offsets_request
 from tests.fuzz.native_cases import corrupted, unpadded
 
@@ -563,9 +563,9 @@ def play(
                 if setting is not None and number == steps // 4:
                     script.configure_all(*setting)
                 script.limit_weight = 0.2 * (number >= quotas_from)
+                broker.machine.random = JobOrder(is_newest_first=number % 2)
                 trace.append(script.step())
-            if cold_steps:
-                broker.settle()  # a cold read in progress still holds its slice
+            broker.settle()  # a read or a check on a worker thread holds its slice until it ends
         paths = is_fast and broker._dispatcher.fast_path.statistics() | {"replicated": script.replicated}
         paths = paths and paths | {"postponed": len(postponed), "redirects": script.redirects}
         if paths and quotas:
