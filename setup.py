@@ -29,5 +29,5 @@ else:
     setup(
         ext_modules=[speedups],
         cmdclass={"build_ext": BuildForStableAbi},
-        options={"bdist_wheel": {"py_limited_api": "cp311"}},
+        options={"bdist_wheel": {"py_limited_api": "cp314"}},
     )

@@ -179,7 +179,7 @@ class BarnabasBroker:
     def rss_bytes(self) -> int:
         return psutil.Process(self.pid).memory_info().rss
 
-    def __enter__(self) -> "BarnabasBroker":
+    def __enter__(self) -> BarnabasBroker:
         self.start()
         return self
 

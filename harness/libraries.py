@@ -42,7 +42,7 @@ class Clone:
     path: Path
 
     @classmethod
-    def at(cls, path: Path, examples: Path = ROOT / "examples") -> "Clone":
+    def at(cls, path: Path, examples: Path = ROOT / "examples") -> Clone:
         for folder in (ROOT / "clients", examples):
             built = shutil.ignore_patterns("node_modules", "target", "__pycache__")
             shutil.copytree(folder, path / folder.name, ignore=built)

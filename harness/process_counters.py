@@ -40,7 +40,7 @@ class ProcessCounters:
     cpu_s: float
     threads: int
 
-    def since(self, before: "ProcessCounters") -> "ProcessCounters":
+    def since(self, before: ProcessCounters) -> ProcessCounters:
         """Return the difference to an earlier reading, with the current thread count."""
         return ProcessCounters(
             read_bytes=self.read_bytes - before.read_bytes,
@@ -80,7 +80,7 @@ class Strace:
         self.available = False
         self.bytes_by_call: Counter[str] = Counter()
 
-    def __enter__(self) -> "Strace":
+    def __enter__(self) -> Strace:
         program = shutil.which("strace")
         if program is None:
             return self

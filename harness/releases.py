@@ -18,7 +18,6 @@ def release_files(commit, folder, *paths):
     if done.returncode:
         toolchain.unavailable(f"this checkout lacks the commit {commit}")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         files.extractall(folder / commit)
     return folder / commit
 

@@ -41,7 +41,7 @@ def jaas(mechanism: str, **options: str) -> str:
     )
 
 
-def sasl_listener(listener: str, *users: str, provider: "IdentityProvider | None" = None) -> dict[str, str]:
+def sasl_listener(listener: str, *users: str, provider: IdentityProvider | None = None) -> dict[str, str]:
     """Return settings for PLAIN with these users, SCRAM and, with a provider, OAUTHBEARER."""
     prefix, mechanisms = f"listener.name.{listener.lower()}", list(MODULES)[: None if provider else -1]
     settings = {
@@ -178,7 +178,7 @@ class IdentityProvider:
         return jwt.encode(present, self._signing_key, "RS256", headers={"kid": self.key_id})
 
     @contextmanager
-    def serving(self) -> Iterator["IdentityProvider"]:
+    def serving(self) -> Iterator[IdentityProvider]:
         """Serve HTTP: GET returns the keys, and POST a token for the client `alice` with secret PASSWORD."""
         provider = self
 

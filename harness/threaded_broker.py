@@ -28,7 +28,7 @@ class ThreadedBroker:
     def _run(self) -> None:
         self.clean = self.broker.run()
 
-    def __enter__(self) -> "ThreadedBroker":
+    def __enter__(self) -> ThreadedBroker:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -478,7 +478,6 @@ def kafka_python_sources() -> Path:
         )  # fmt: skip
         (archive,) = partial.glob("*.tar.gz")
         with tarfile.open(archive) as packed:
-            packed.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
             packed.extractall(partial)
         (partial / f"kafka_python-{version}").rename(target)
         shutil.rmtree(partial)

@@ -2,15 +2,12 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 TIMEOUT_S = 60
 """Long enough that a loaded machine does not fail a test."""
 
-Found = TypeVar("Found")
 
-
-def poll(
+def poll[Found](
     get: Callable[[], Found],
     accept: Callable[[Found], object],
     what: str | Callable[[], object],
@@ -43,13 +40,13 @@ def poll(
         time.sleep(pause_s)
 
 
-def wait_until(
+def wait_until[Found](
     holds: Callable[[], Found], what: str | Callable[[], object], timeout_s: float = TIMEOUT_S
 ) -> Found:
     """Poll until `holds` returns a true value, and return it."""
     return poll(holds, bool, what, timeout_s)
 
 
-def retry(call: Callable[[], Found], error: type[Exception], timeout_s: float = TIMEOUT_S) -> Found:
+def retry[Found](call: Callable[[], Found], error: type[Exception], timeout_s: float = TIMEOUT_S) -> Found:
     """Return the result of the first call that does not raise `error`."""
     return poll(call, lambda _: True, f"a call without {error.__name__}", timeout_s, retry_on=error)

@@ -86,7 +86,7 @@ class Wire:
         """Like `receive`, but return None if the broker closed the connection."""
         try:
             return self.receive()
-        except (ClosedError, ConnectionResetError):
+        except ClosedError, ConnectionResetError:
             return None
 
     def is_readable(self, within_s: float) -> bool:

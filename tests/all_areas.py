@@ -23,7 +23,7 @@ def clean_commit(root):
 def read_record(root):
     try:
         return json.loads((root / RECORD).read_text())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}
 
 

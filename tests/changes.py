@@ -42,7 +42,7 @@ class NoCheckoutError(Exception):
 def _imports(path: Path, dotted: str) -> bool:
     try:
         return any(f"{one}.".startswith(f"{dotted}.") for one in outline(path).imports)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return True  # so that pytest reports the error
 
 

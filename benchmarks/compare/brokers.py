@@ -63,7 +63,7 @@ def describe_kafka() -> str:
     return f"{jar.stem.removeprefix('kafka-server-')} on {java}, 1 GB heap, G1"
 
 
-def tls_settings(broker: "Broker") -> dict[str, str]:
+def tls_settings(broker: Broker) -> dict[str, str]:
     listeners = f"PLAINTEXT://{broker.bootstrap},SSL://127.0.0.1:{broker.tls_port}"
     return {
         "listeners": listeners,

@@ -14,7 +14,7 @@ from benchmarks.tables import NEITHER_SYNCS, ROUNDS_MIN
 Measure = Callable[[float], Figures]
 """Applies load for a number of seconds."""
 Case = Callable[[Broker], contextlib.AbstractContextManager[Measure]]
-_Run = Generator[None, bool | None, None]
+_Run = Generator[None, bool | None]
 ROUNDS, SECONDS = 21, 0.5
 """The defaults of `--rounds` and `--seconds`."""
 JIT_SHARE_MAX, IDLE_RUNS, WARM_UP_RUN_S = 0.05, 3, 1
@@ -57,7 +57,7 @@ class Workload:
     round_factor: float = 1
     settings: dict[str, str] = field(default_factory=dict)
 
-    def only(self, pattern: re.Pattern[str] | None) -> "Workload":
+    def only(self, pattern: re.Pattern[str] | None) -> Workload:
         """Return the workload with only the matching cases or, without a pattern, the published ones."""
         if pattern is None:
             cases = {name: case for name, case in self.cases.items() if name not in self.repeated_cases}

@@ -70,7 +70,7 @@ class _Directory:
         # Per unsynced change: the entries that it sets (None removes one), and their files' sync count.
         self.pending: list[tuple[dict[str, _Inode | _Directory | None], int]] = []
 
-    def change(self, names: dict[str, "_Inode | _Directory | None"]) -> None:
+    def change(self, names: dict[str, _Inode | _Directory | None]) -> None:
         _apply(self.entries, names)
         self.pending.append((names, _syncs(names)))
 
@@ -93,7 +93,7 @@ class MemoryFile:
 
     __slots__ = ("_disk", "_generation", "_inode", "_open", "_unlock", "path")
 
-    def __init__(self, disk: "MemoryDisk", path: str, inode: _Inode, *, unlock: bool = False) -> None:
+    def __init__(self, disk: MemoryDisk, path: str, inode: _Inode, *, unlock: bool = False) -> None:
         self.path = path
         self._disk = disk
         self._generation = disk.generation

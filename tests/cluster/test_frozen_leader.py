@@ -40,7 +40,7 @@ def wait_for_progress(java, records=3, partitions=range(PARTITIONS)):
         return [own.count(number) for number in partitions]
 
     wanted = [count + records for count in counts()]
-    eventually(lambda: all(map(operator.ge, counts(), wanted)), "progress")
+    eventually(lambda: all(map(operator.ge, counts(), wanted, strict=True)), "progress")
 
 
 def freeze_leader(cluster):

@@ -42,7 +42,7 @@ class FailingMachine:
         self.left = self.random.randrange(operations_max)
         try:
             life()
-        except (PowerLossError, ApiError, LogManagerError):
+        except PowerLossError, ApiError, LogManagerError:
             if self.left >= 0:
                 raise
         self.disk.crash(self.random, keep_all=self.random.randrange(4) == 0)

@@ -80,7 +80,7 @@ def while_it_lives(work: Any) -> threading.Thread:
     def run() -> None:
         try:
             work()
-        except (ClosedError, OSError):
+        except ClosedError, OSError:
             return
 
     thread = threading.Thread(target=run, daemon=True)
@@ -234,7 +234,7 @@ def test_sigterm_under_load_is_quick_and_clean(broker: BarnabasBroker, effort: i
     for _ in range((3, 10, 10)[effort]):
         wanted = [count + 100 for count in acknowledged]
         loads = [while_it_lives(lambda partition=p: load(partition)) for p in range(3)]
-        wait_until(lambda wanted=wanted: all(map(operator.ge, acknowledged, wanted)), "the load")
+        wait_until(lambda wanted=wanted: all(map(operator.ge, acknowledged, wanted, strict=True)), "the load")
         took_s = broker.stop()
         for thread in loads:
             thread.join(30)

@@ -126,7 +126,7 @@ def test_deleted_records_stay_deleted_and_nothing_else_is_lost(seed: int) -> Non
             machine.left = machine.dice.randrange(150)
             while True:
                 machine.step(manager, log)
-        except (ApiError, LogManagerError, OSError):
+        except ApiError, LogManagerError, OSError:
             machine.crash()
     manager = machine.start()
     check(machine, manager.registry.get_or_create("t", 0, TOPIC_ID, CONFIG))

@@ -96,7 +96,6 @@ def fill(broker):
 
 def extract(path, directory):
     with tarfile.open(path) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(directory)
 
 

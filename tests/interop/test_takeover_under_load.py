@@ -67,7 +67,7 @@ class Churn:
             try:
                 work(number)
                 self.done[work.__name__] = self.done.get(work.__name__, 0) + 1
-            except (KafkaException, OSError, AssertionError):
+            except KafkaException, OSError, AssertionError:
                 time.sleep(0.1)
 
     def _administer(self, number: int) -> None:

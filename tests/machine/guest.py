@@ -192,7 +192,7 @@ class Guest:
         assert found.status == 0, f"{script}\n{found.stdout[-3000:]}\n{found.stderr}"
         return found.stdout.strip()
 
-    def __enter__(self) -> "Guest":
+    def __enter__(self) -> Guest:
         try:
             self.boot()
         except BaseException:

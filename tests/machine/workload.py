@@ -291,7 +291,7 @@ class Workload:
         assert self._process.is_alive(), "a client has failed"
         return {kind.__name__: steps for kind, steps in zip(KINDS, self._done, strict=True)}
 
-    def __enter__(self) -> "Workload":
+    def __enter__(self) -> Workload:
         self._process.start()
         wait_until(lambda: min(self.progress().values()) > 0, "a step of each stream", TIMEOUT_S)
         return self

@@ -33,7 +33,7 @@ class CalmClient:
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="calm", daemon=True)
 
-    def __enter__(self) -> "CalmClient":
+    def __enter__(self) -> CalmClient:
         with Wire(self._port) as wire:
             wire.make_topic(self.topic)
         self._thread.start()

@@ -48,7 +48,7 @@ class Handler:
         if self.answer is not None:
             self.answer(connection, bytes(frame))
 
-    def wait(self, condition: Callable[["Handler"], bool]) -> None:
+    def wait(self, condition: Callable[[Handler], bool]) -> None:
         """Wait until the condition holds; it is checked after every event."""
         with self.changed:
             assert self.changed.wait_for(lambda: condition(self), TIMEOUT_S), "waited in vain"
@@ -69,7 +69,7 @@ class Running:
     def listen(self, handler: ConnectionHandler, **config: Any) -> Listener:
         return self.reactor.listen(ListenerConfig(**{"host": "127.0.0.1", "port": 0, **config}), handler)
 
-    def __enter__(self) -> "Running":
+    def __enter__(self) -> Running:
         self._thread.start()
         return self
 

@@ -51,7 +51,7 @@ class Ask(NamedTuple):
     version: int
 
 
-Action = Generator[Ask, Any, None]
+Action = Generator[Ask, Any]
 
 
 class Client:

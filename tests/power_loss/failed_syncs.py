@@ -56,7 +56,7 @@ class FailedSyncRun(PowerLossRun):
     def _start(self):
         try:
             super()._start()
-        except (StartError, AssertionError):
+        except StartError, AssertionError:
             self._end_life_if_failed()
             raise
 

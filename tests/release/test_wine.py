@@ -213,7 +213,6 @@ def go(_, dist, folder):
 def node(_, dist, folder):
     for name in ("barnabas-testing", f"barnabas-testing-{PLATFORM}"):
         with tarfile.open(dist / f"npm/{name}-{semver(release.VERSION)}.tgz") as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
             archive.extractall(folder / "node_modules")
         installed = (folder / "node_modules/package").rename(folder / "node_modules" / name)
     package = json.loads((installed / "package.json").read_text())

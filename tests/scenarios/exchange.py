@@ -46,7 +46,7 @@ class Recording(NamedTuple):
         return self._replace(exchanges=exchanges)._asdict()
 
     @classmethod
-    def from_json(cls, stored: dict[str, Any]) -> "Recording":
+    def from_json(cls, stored: dict[str, Any]) -> Recording:
         return cls(_recoded(stored["exchanges"], b64decode), stored["known"], stored["group"])
 
 

@@ -65,7 +65,7 @@ class Suite:
     prepare: Callable[[RecordingClient], None] = lambda _: None
 
     @cached_property
-    def strict(self) -> "Suite":
+    def strict(self) -> Suite:
         """The same scenarios under compatibility.strict: played as on Kafka, with fewer differences."""
         settings = {"compatibility.strict": "true", "group.initial.rebalance.delay.ms": "0"}  # as recorded
         return replace(

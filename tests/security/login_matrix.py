@@ -79,7 +79,7 @@ def try_logins(setup, port, read_log):
         client_id = f"login-{port}-{number}"
         try:
             is_served = log_in(setup, port, credential, client_id)
-        except (ClosedError, ConnectionError, ssl.SSLError):
+        except ClosedError, ConnectionError, ssl.SSLError:
             is_served = False
         found[name] = principal(client_id, read_log) if is_served else REJECTED
     return found

@@ -64,7 +64,7 @@ class Served:
             try:
                 with self.connect(tls=tls) as wire:
                     fetched = wire.fetch(topic, offset)
-            except (ClosedError, ConnectionError):
+            except ClosedError, ConnectionError:
                 assert not has_reconnected
                 has_reconnected = True
                 continue

@@ -19,7 +19,6 @@ print(gc.get_stats()[2]["collections"] > before)
 """
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 14), reason="its collector may be incremental")
 @pytest.mark.parametrize(("garbage", "collects"), [("cycles", "True"), ("none", "False")])
 def test_accumulating_cycles_trigger_a_full_garbage_collection_and_freed_objects_do_not(garbage, collects):
     assert subprocess.check_output([sys.executable, "-c", PROGRAM, garbage], text=True).strip() == collects

@@ -32,7 +32,7 @@ BIG_BYTES = 300_000
 class FailingFile(OsFile):
     __slots__ = ("_disk",)
 
-    def __init__(self, of: OsFile, disk: "FailingDisk") -> None:
+    def __init__(self, of: OsFile, disk: FailingDisk) -> None:
         super().__init__(of.path, of.fileno(), of._page_cache)
         self._disk = disk
 

@@ -33,7 +33,7 @@ CONNECTIONS = 20
 class GatedFile(OsFile):
     __slots__ = ("_disk",)
 
-    def __init__(self, of: OsFile, disk: "GatedDisk") -> None:
+    def __init__(self, of: OsFile, disk: GatedDisk) -> None:
         super().__init__(of.path, of.fileno(), of._page_cache)
         self._disk = disk
 

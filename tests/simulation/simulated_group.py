@@ -55,7 +55,7 @@ class Sleep(NamedTuple):
     ms: int
 
 
-Life = Generator[Ask | Sleep, Any, None]
+Life = Generator[Ask | Sleep, Any]
 
 
 class RuleBrokenError(AssertionError):

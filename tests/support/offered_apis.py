@@ -27,7 +27,7 @@ def answer_to(port, request, version):
             if isinstance(request, m.ApiVersionsRequest):  # an error comes in the format of version 0
                 return int.from_bytes(wire.receive_frame()[4:6], "big")
             return getattr(wire.receive(), "error_code", 0)
-        except (ClosedError, ConnectionResetError):
+        except ClosedError, ConnectionResetError:
             return "closed"
 
 

@@ -41,7 +41,6 @@ def unpack(dist, platform, folder):
     """Unpack a bundle and return its top folder."""
     name = f"barnabas-{VERSION}-{platform}"
     with tarfile.open(dist / f"{name}.tar.gz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder)
     return folder / name
 

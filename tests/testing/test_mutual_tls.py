@@ -22,7 +22,7 @@ def is_served(port, context):
     try:
         with Wire(port, tls=context) as wire:
             return wire.ask(m.ApiVersionsRequest(), 0).error_code == 0
-    except (ssl.SSLError, ConnectionError, ClosedError):
+    except ssl.SSLError, ConnectionError, ClosedError:
         return False
 
 

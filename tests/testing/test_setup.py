@@ -68,7 +68,7 @@ def test_declared_users_log_in_and_their_acls_are_enforced_after_a_reset(mechani
 def test_the_container_listener_is_reachable_from_another_network_namespace_and_the_others_are_not():
     try:
         network = Namespaces()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("needs root and iproute2")
     with network:
         host = network.add(1).rpartition(".")[0] + ".254"

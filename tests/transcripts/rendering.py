@@ -111,7 +111,7 @@ def _subscription(data: bytes) -> str | None:
     try:
         version = int.from_bytes(data[:2], "big")
         told, end = messages.ConsumerProtocolSubscription.decode_from(data, version, 2)
-    except (DecodeError, KeyError, IndexError, ValueError):
+    except DecodeError, KeyError, IndexError, ValueError:
         return None
     if end != len(data) or not told.topics or version > 3:
         return None
@@ -123,7 +123,7 @@ def _assignment(data: bytes) -> str | None:
     try:
         version = int.from_bytes(data[:2], "big")
         told, end = messages.ConsumerProtocolAssignment.decode_from(data, version, 2)
-    except (DecodeError, KeyError, IndexError, ValueError):
+    except DecodeError, KeyError, IndexError, ValueError:
         return None
     if end != len(data) or version > 3:
         return None

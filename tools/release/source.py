@@ -43,5 +43,4 @@ def _build(files: list[Path], folder: Path) -> None:
     run_module("build", "--no-isolation", "--outdir", folder, checkout, env={"CC": "false"})
     shutil.rmtree(checkout)
     with tarfile.open(next(folder.glob("*.tar.gz"))) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder)

@@ -78,7 +78,7 @@ def _measure(local: LocalServices, rows: list[Row], deadline_ms: int) -> Steps[N
         elif services.clock.monotonic_ms() < deadline_ms:
             try:
                 batch = yield from first_waiting(services, partition, offset)
-            except (ApiError, DecodeError, OSError, LookupError):
+            except ApiError, DecodeError, OSError, LookupError:
                 continue
             if batch is None and max(committed, partition.log.log_start_offset) < offset:
                 continue  # all that waits is in the remote tier

@@ -4,11 +4,9 @@ A passing error ends without anybody's help, so the work is retried. A permanent
 operator. It is logged, and the work is changed, given up, or retried rarely and apart from other work.
 """
 
-from typing import Final, TypeVar
+from typing import Final
 
 from barnabas.base.errors import ErrorCode
-
-Delay = TypeVar("Delay", int, float)
 
 _PASSING: Final = frozenset(
     {
@@ -37,7 +35,7 @@ _PASSING: Final = frozenset(
 """These include the errors for an unknown or existing topic, because brokers get metadata with a delay."""
 
 
-def next_backoff(last: Delay, least: Delay, most: Delay) -> Delay:
+def next_backoff[Delay: (int, float)](last: Delay, least: Delay, most: Delay) -> Delay:
     """Return the delay before the next retry: twice the `last` one (0 for none), within the bounds."""
     return min(max(2 * last, least), most)
 

@@ -236,7 +236,7 @@ def utc_text(timestamp_ms: int) -> str:
     """Return a wall time for a log message, or the number if it is no date."""
     try:
         return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(timestamp_ms // 1000))
-    except (OverflowError, OSError, ValueError):
+    except OverflowError, OSError, ValueError:
         return str(timestamp_ms)
 
 

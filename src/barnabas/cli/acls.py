@@ -1,6 +1,6 @@
 """`barnabas acls`: access control lists."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
 from ipaddress import ip_network
@@ -11,7 +11,6 @@ import click
 
 from barnabas.cli.options import (
     Bootstrap,
-    Command,
     UncheckedTopicName,
     bootstrap_option,
     connect,
@@ -100,7 +99,7 @@ class _Selection:
         return filters
 
 
-def _selection_options(decorated: Command) -> Command:
+def _selection_options[Command: Callable[..., Any]](decorated: Command) -> Command:
     options = [
         click.option("--user", multiple=True, metavar="NAME", help="A user, or * for all."),
         click.option(

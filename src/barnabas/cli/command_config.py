@@ -3,15 +3,13 @@
 import os
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from barnabas.cli.output import print_warning
 from barnabas.security.client_config import JAVA_TOKEN_CLASSES, ClientSecurity, Lookup
 from barnabas.security.errors import SecurityConfigError
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 _REGISTRY_PREFIX = "schema.registry."
 _BROKER_KEYS = ("bootstrap.servers", "metadata.broker.list")
@@ -29,7 +27,7 @@ _TEXTS = f"{__name__}.texts"
 _OVERRIDES = f"{__name__}.overrides"
 
 
-def command_config_option(command: Command) -> Command:
+def command_config_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the --command-config option; `client_options` returns what its file sets."""
     return click.option(
         "--command-config",

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable, Sequence
-from typing import IO, TYPE_CHECKING, Any, TypeVar
+from typing import IO, TYPE_CHECKING, Any
 
 import click
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     ParamType = click.ParamType[Any]
 else:
     ParamType = click.ParamType
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 
 Bootstrap = list[tuple[str, int]]
@@ -191,11 +189,11 @@ def completing(ctx: click.Context, ask: Callable[[Cluster], list[str]]) -> list[
             addresses, software_version=__version__, timeout_s=1.0, **client_options(ctx)
         ) as cluster:
             return ask(cluster)
-    except (ClientError, ValueError):
+    except ClientError, ValueError:
         return []
 
 
-def bootstrap_option(command: Command) -> Command:
+def bootstrap_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add --bootstrap-server, --command-config and --timeout."""
     command = command_config_option(command)
     command = click.option(
@@ -237,7 +235,7 @@ partitioner_option = click.option(
 )
 
 
-def letter_options(command: Command) -> Command:
+def letter_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the options of the commands that send dead letters to their origins."""
     command = click.option(
         "--group",
@@ -270,7 +268,7 @@ def letter_options(command: Command) -> Command:
     )(command)
 
 
-def selection_options(command: Command) -> Command:
+def selection_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the options for the fields `partitions`, `before_offset` and `before_time_ms` of a `Selection`."""
     command = click.option(
         "--before-time",
@@ -285,26 +283,26 @@ def selection_options(command: Command) -> Command:
     return partitions_option(command)
 
 
-def output_choice() -> "click.Choice[str]":
+def output_choice() -> click.Choice[str]:
     return click.Choice(["plain", "json"])
 
 
-def output_option(command: Command) -> Command:
+def output_option[Command: Callable[..., Any]](command: Command) -> Command:
     return _output_option(command, "A table, or one JSON document for programs.")
 
 
-def lines_output_option(command: Command) -> Command:
+def lines_output_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add --output plain|json to a command that streams its results."""
     return _output_option(command, "Text for people, or one JSON object per line.")
 
 
-def _output_option(command: Command, help_text: str) -> Command:
+def _output_option[Command: Callable[..., Any]](command: Command, help_text: str) -> Command:
     return click.option(
         "--output", "-o", type=output_choice(), default="plain", show_default=True, help=help_text
     )(command)
 
 
-def filter_option(
+def filter_option[Command: Callable[..., Any]](
     name: str, parameter: str, values: Sequence[str], help_text: str
 ) -> Callable[[Command], Command]:
     """Return a repeatable option that takes one of `values`, ignoring case. Its help lists them."""

@@ -1,11 +1,12 @@
 """`barnabas quotas`: client quotas."""
 
+from collections.abc import Callable
 from typing import Any
 
 import click
 
 from barnabas.base.errors import ApiError
-from barnabas.cli.options import Bootstrap, Command, KeyValue, bootstrap_option, connect, output_option
+from barnabas.cli.options import Bootstrap, KeyValue, bootstrap_option, connect, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_table
 from barnabas.cli.root import CommandFailed
 from barnabas.client import security
@@ -13,7 +14,7 @@ from barnabas.metadata.security_records import QuotaEntity
 from barnabas.quotas.entities import ENTITY_TYPES, check_quota, entity_text
 
 
-def _entity_options(decorated: Command) -> Command:
+def _entity_options[Command: Callable[..., Any]](decorated: Command) -> Command:
     decorated = bootstrap_option(decorated)
     for kind in reversed(ENTITY_TYPES):
         decorated = click.option(

@@ -256,7 +256,7 @@ def _changed(old: editing.Editable, new: bytes | None, *, raw: bool) -> bytes | 
 
 def _editable(
     data: bytes | None,
-    message: "LocalMessage | None",
+    message: LocalMessage | None,
     find: Callable[[int], Parsed] | None,
     style: Style,
     *,

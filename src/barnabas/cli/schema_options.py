@@ -99,7 +99,7 @@ def number_formats(key: str | None, value: str | None) -> dict[str, NumberFormat
     return {part: number for part, number in chosen.items() if number is not None}
 
 
-def local_messages(paths: Sequence[Path], key: str | None, value: str | None) -> dict[str, "LocalMessage"]:
+def local_messages(paths: Sequence[Path], key: str | None, value: str | None) -> dict[str, LocalMessage]:
     """Return the messages that `proto_options` choose for "key" and "value"."""
     if not paths:
         if key or value:
@@ -131,7 +131,7 @@ def _require_packages(option: str) -> None:
         raise CommandFailed(f"{option} needs {missing}")
 
 
-def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> "RegistryClient":
+def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> RegistryClient:
     """Return a client. Only one that `parses` schemas needs the `registry` extra."""
     from barnabas.operations.registry.client import RegistryClient
     from barnabas.operations.registry.login import registry_login, registry_url
@@ -165,7 +165,7 @@ class PartDecoder:
         url: str | None,
         timeout_s: float,
         map_entries: MapEntries,
-        messages: Mapping[str, "LocalMessage"] | None,
+        messages: Mapping[str, LocalMessage] | None,
         formats: Mapping[str, NumberFormat] | None,
         *,
         key_window: WindowFormat | None,
@@ -456,7 +456,7 @@ class Encoder:
         return replace(record, key=inner, key_window=window)
 
 
-def _encode_local(chosen: "LocalMessage", text: str, message: str | None = None) -> bytes:
+def _encode_local(chosen: LocalMessage, text: str, message: str | None = None) -> bytes:
     if message is not None and not f".{chosen.name}".endswith(f".{message}"):
         raise ValueError(f"it is a {message}, not a {chosen.name}")
     return chosen.encode(text, b"")
@@ -466,7 +466,7 @@ def _warn(text: str) -> None:
     print_warning(text)
 
 
-def read_schema_file(path: Path) -> "Schema":
+def read_schema_file(path: Path) -> Schema:
     from barnabas.operations.registry.schema_files import read_schema
 
     try:

@@ -146,7 +146,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
             metrics.stop()
 
 
-def _print_web_addresses(metrics: "MetricsProcess") -> None:
+def _print_web_addresses(metrics: MetricsProcess) -> None:
     if metrics.console:
         _print(f"console on http://{address_text(*metrics.console)}/")
     if metrics.registry:
@@ -155,7 +155,7 @@ def _print_web_addresses(metrics: "MetricsProcess") -> None:
         _print(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
 
 
-def _close_directories(settings: "Settings") -> None:
+def _close_directories(settings: Settings) -> None:
     """Close the log directories to other users. Call it after startup, which refuses a mistaken path."""
     for path in dict.fromkeys(filter(None, (*settings.log_dirs, settings.text("metadata.log.dir")))):
         try:
@@ -168,7 +168,7 @@ def _close_directories(settings: "Settings") -> None:
 
 
 def _reporting_login_problems(
-    settings: "Settings", node: "Broker | ControllerServer"
+    settings: Settings, node: Broker | ControllerServer
 ) -> AbstractContextManager[object]:
     from barnabas.server.broker import Broker
 
@@ -180,7 +180,7 @@ def _reporting_login_problems(
     return serving_problems(bind_address("metrics.listener", text), node.login_problems)
 
 
-def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | ControllerServer":
+def _make_node(settings: Settings, options: ServeOptions) -> Broker | ControllerServer:
     from barnabas.server.broker import Broker
 
     if not settings.is_controller_only:
@@ -201,7 +201,7 @@ def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | Control
     return ControllerServer(settings)
 
 
-def _load_seed(settings: "Settings", options: ServeOptions) -> "Seed | None":
+def _load_seed(settings: Settings, options: ServeOptions) -> Seed | None:
     is_requested = bool(options.topics) or options.seed is not None
     has_topics = bool(os.environ.get("KAFKA_CREATE_TOPICS"))
     users = settings.client_passwords if settings.client_passwords and _offers_scram(settings) else {}
@@ -225,7 +225,7 @@ def _load_seed(settings: "Settings", options: ServeOptions) -> "Seed | None":
         raise UsageError(str(error)) from None
 
 
-def _offers_scram(settings: "Settings") -> bool:
+def _offers_scram(settings: Settings) -> bool:
     from barnabas.server.tls_settings import own_or_shared
 
     return any(
@@ -235,7 +235,7 @@ def _offers_scram(settings: "Settings") -> bool:
     )
 
 
-def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
+def _apply_seed(broker: Broker, settings: Settings, seed: Seed) -> None:
     from barnabas.base.errors import ApiError
     from barnabas.testing.in_broker.seeding import apply_seed
 
@@ -249,7 +249,7 @@ def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
         raise UsageError(str(error)) from None
 
 
-def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | None":
+def _start_metrics(settings: Settings, broker: Broker) -> MetricsProcess | None:
     """Bind the metrics, console and schema registry listeners; a separate process will serve them.
 
     Raises:
@@ -276,7 +276,7 @@ def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | 
         raise UsageError(str(error)) from error
 
 
-def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
+def settings_of(options: ServeOptions, scratch: str | None) -> Settings:
     """Load the settings from the options, the properties file and the environment.
 
     Args:
@@ -359,7 +359,7 @@ def _make_scratch() -> str:
         raise UsageError(f"cannot create a directory in {parent}: {error.strerror}") from error
 
 
-def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
+def _stop_on_signals(broker: Broker | ControllerServer) -> Callable[[], bool]:
     """Install handlers: one signal stops the broker, two abandon requests in flight, three exit at once.
 
     SIGHUP counts only as a first signal, because a closing terminal may send it more than once.
@@ -369,7 +369,7 @@ def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
     """
     count = 0
 
-    def stop(number: int, frame: "FrameType | None") -> None:
+    def stop(number: int, frame: FrameType | None) -> None:
         nonlocal count
         del frame
         if number == HANG_UP and count:
@@ -388,7 +388,7 @@ def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
     return lambda: count > 0
 
 
-def _interrupt_startup(number: int, _frame: "FrameType | None") -> None:
+def _interrupt_startup(number: int, _frame: FrameType | None) -> None:
     _log_signal("shutting down", number)
     raise KeyboardInterrupt
 
@@ -437,7 +437,7 @@ class RecoveryLines:
         self._due_s = self._began_s + _PROGRESS_AFTER_S
         self._last: RecoveryProgress | None = None
 
-    def __call__(self, progress: "RecoveryProgress") -> None:
+    def __call__(self, progress: RecoveryProgress) -> None:
         if self._is_stopping is not None and self._is_stopping():
             raise StoppedError
         now = self._now_s()

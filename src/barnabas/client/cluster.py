@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.retries import next_backoff
@@ -29,8 +29,6 @@ _SHUTDOWN_TIMEOUT_S = 4.0
 _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _REQUEST_TIMEOUT_S_MAX = 1_000_000  # requests carry their timeout as 32-bit milliseconds
-
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,7 +109,7 @@ class Retry:
         """Return a new backoff, for loops that make progress between failures."""
         return Backoff(self._timeout_s, self._sleep, self._now_s, self._on_retry)
 
-    def run(self, attempt: Callable[[], Result], recover: Callable[[], None]) -> Result:
+    def run[Result](self, attempt: Callable[[], Result], recover: Callable[[], None]) -> Result:
         """Call `attempt` until it succeeds; after each retriable failure, pause and call `recover`."""
         backoff = self.backoff()
         while True:
@@ -165,7 +163,7 @@ class Cluster:
         credentials = self._security and self._security.credentials
         return credentials.mechanism if credentials else None
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         return self
 
     def __exit__(self, *exc: object) -> None:

@@ -198,7 +198,7 @@ class Connection:
             if self._conversation.handshake_received(self.receive()) is not None:
                 raise NotKafkaError(f"{self.address} refuses every version of ApiVersions")
 
-    def _start_tls(self, context: "SSLContext", host: str) -> None:
+    def _start_tls(self, context: SSLContext, host: str) -> None:
         import ssl  # noqa: PLC0415 - slow to import
 
         try:

@@ -6,7 +6,7 @@ Requests about a group go to its coordinator, which is looked up each time.
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.client.cluster import Cluster
@@ -26,7 +26,6 @@ _NO_OFFSET = -1
 _ASSIGNMENT_VERSIONS = messages.ConsumerProtocolAssignment.valid_versions
 
 TopicPartition = tuple[str, int]
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,7 +268,7 @@ def delete_offsets(
 # Requests and responses
 
 
-def ask_coordinator(cluster: Cluster, group_id: str, ask: Callable[[int], Result]) -> Result:
+def ask_coordinator[Result](cluster: Cluster, group_id: str, ask: Callable[[int], Result]) -> Result:
     """Call `ask` with the id of the group's coordinator, which is looked up again on each retry."""
     return cluster.retry.run(lambda: ask(_coordinator_of(cluster, group_id)), lambda: None)
 

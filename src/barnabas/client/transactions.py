@@ -8,7 +8,6 @@ that it will never end.
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster, PartitionInfo
@@ -21,7 +20,6 @@ _FIRST_BATCHED_FIND = 4
 _ABORTED = ("PrepareAbort", "CompleteAbort")
 
 TopicPartition = tuple[str, int]
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -241,7 +239,7 @@ def _is_coordinated(cluster: Cluster, transaction: OpenTransaction, transactiona
     )
 
 
-def _request_from_leader(
+def _request_from_leader[Result](
     cluster: Cluster, topic: str, number: int, send_request: Callable[[PartitionInfo], Result]
 ) -> Result:
     return cluster.retry.run(

@@ -8,7 +8,7 @@ show whether any name at all could be hidden.
 
 from collections.abc import Callable, Collection, Iterator
 from functools import cached_property, wraps
-from typing import Any, Final, ParamSpec
+from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster
@@ -24,10 +24,8 @@ _NAMES_SHOWN_MAX: Final = 5
 _NAMES_PER_REQUEST: Final = 10_000
 _NEEDS_DESCRIBE: Final = "ACLs may hide {}; checking that needs Describe on the cluster"
 
-Arguments = ParamSpec("Arguments")
 
-
-def _gaps(find: Callable[Arguments, Iterator[str]]) -> Callable[Arguments, list[str]]:
+def _gaps[**Arguments](find: Callable[Arguments, Iterator[str]]) -> Callable[Arguments, list[str]]:
     """Collect a check's results. A check that fails is itself a gap."""
 
     @wraps(find)

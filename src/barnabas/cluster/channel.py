@@ -25,11 +25,11 @@ CallLater = Callable[[int, Callable[[], None]], Timer]
 OnResponse = Callable[[Any], None]
 """Receives the response, or None if the request failed and may or may not have been executed."""
 
-Confirmation = Generator[Message, Any, None]
+Confirmation = Generator[Message, Any]
 """Yields requests and receives their responses. Raises ClientError if the node is not the expected one."""
 
 _SetupStep = list[bytes] | Callable[[], object]
-_Setup = Generator[_SetupStep, Any, None]
+_Setup = Generator[_SetupStep, Any]
 
 
 class Link(Protocol):

@@ -64,7 +64,7 @@ def read_last_run(directory: LogDirectory) -> LastRun:
             clock_lead=ClockLead(*map(int, lead)) if (lead := fields.get("clock_lead")) else None,
             may_tier=fields.get("may_tier") is not False,
         )
-    except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError):
+    except OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError:
         return LastRun()
 
 

@@ -25,7 +25,7 @@ class _Listener(NamedTuple):
             return f"{self.name} (SSL {'without' if self.is_open else 'with'} client certificates)"
         return self.name if self.name == self.protocol.name else f"{self.name} ({self.protocol.name})"
 
-    def is_weaker_than(self, other: "_Listener") -> bool:
+    def is_weaker_than(self, other: _Listener) -> bool:
         return self.is_open and (not other.is_open or (other.protocol.has_tls and not self.protocol.has_tls))
 
 

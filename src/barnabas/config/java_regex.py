@@ -54,7 +54,7 @@ class Part(NamedTuple):
 
     text: str
     operator: str = ""
-    parts: tuple["Part", ...] = ()
+    parts: tuple[Part, ...] = ()
     least: int = 0
     most: int | None = None
 
@@ -65,7 +65,7 @@ def compile_java(pattern: str) -> re.Pattern[str]:
         return re.compile(translate(pattern).text, re.ASCII)
     except re.error as error:
         raise ValueError(error.msg) from None
-    except (OverflowError, RecursionError):
+    except OverflowError, RecursionError:
         raise ValueError("the pattern is too large") from None
 
 

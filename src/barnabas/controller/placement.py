@@ -7,12 +7,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count, zip_longest
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.metadata.image import DIRECTORY_UNASSIGNED, BrokerRegistration
-
-T = TypeVar("T")
 
 
 class Candidate(NamedTuple):
@@ -92,5 +90,5 @@ class Placement:
         return assignments
 
 
-def _rotated(items: Sequence[T], steps: int) -> list[T]:
+def _rotated[T](items: Sequence[T], steps: int) -> list[T]:
     return [items[(steps + index) % len(items)] for index in range(len(items))]

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from barnabas.fetch.context import FetchContext
-from barnabas.fetch.link_limits import LIMIT_BYTES_MIN, MOVING_MS_MIN, LinkLimits, PartitionT
+from barnabas.fetch.link_limits import LIMIT_BYTES_MIN, MOVING_MS_MIN, LinkLimits
 from barnabas.net.contracts import ClientConnection, has_socket
 from barnabas.net.transfer import LATE_MS, Transfer, TransferState
 from barnabas.replica.fetch import FetchParams, FetchPartition, bounded_limits
@@ -49,7 +49,9 @@ def _link_bytes(context: FetchContext, max_bytes: int) -> int | None:
     )
 
 
-def in_limited_order(context: FetchContext, partitions: Sequence[PartitionT]) -> list[PartitionT]:
+def in_limited_order[PartitionT: FetchPartition](
+    context: FetchContext, partitions: Sequence[PartitionT]
+) -> list[PartitionT]:
     """Return the order in which a fetch under a link limit reads its partitions, with or without a session.
 
     A limited response has room for few partitions, so a rotation would keep a live topic waiting behind a

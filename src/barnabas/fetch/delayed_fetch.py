@@ -83,7 +83,7 @@ class DelayedFetch(DelayedOperation):
         positions: tuple[LogOffsetMetadata, ...],
         respond: Callable[[FetchOutcome], None],
         parked_us: int,
-        serve: "Callable[[DelayedFetch, FetchReason], None]",
+        serve: Callable[[DelayedFetch, FetchReason], None],
         is_throttled: IsThrottled | None = None,
         fast: FastFetch | None = None,
         owner: Hashable | None = None,

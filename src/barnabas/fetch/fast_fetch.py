@@ -152,7 +152,7 @@ class FastFetches:
         except ColdReadError as cold:
             cold.release()
             return Decline.LOOKUP
-        except (ApiError, OSError, ValueError):  # from a segment or its indexes; the Python path reports it
+        except ApiError, OSError, ValueError:  # from a segment or its indexes; the Python path reports it
             return Decline.STORAGE
 
     def _is_redirected(self, client: ClientMetadata, context: FetchContext, requests: Requests) -> bool:

@@ -17,7 +17,7 @@ import logging
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
@@ -60,7 +60,6 @@ _SAME_WAIT: Final = 0.75
 """Two waits can be the same timeout if the shorter is at least this share of the longer."""
 
 _Client = tuple[str, str]
-PartitionT = TypeVar("PartitionT", bound=FetchPartition)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -198,7 +197,9 @@ class LinkLimits:
             abandoned.size_bytes, limit.limit_bytes, (limit.expires_ms - self._now_ms) // 60_000, SETTING,
         )  # fmt: skip
 
-    def in_random_order(self, partitions: Sequence[PartitionT]) -> list[PartitionT]:
+    def in_random_order[PartitionT: FetchPartition](
+        self, partitions: Sequence[PartitionT]
+    ) -> list[PartitionT]:
         """Return the partitions of a limited fetch in an order that sometimes has each first.
 
         Those of a topic stay together, because sarama keeps only one entry of a response for each topic.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from sys import getsizeof
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ErrorCode
 from barnabas.fetch.permissions import DENIED, NOTHING, Permitted
@@ -14,15 +14,12 @@ if TYPE_CHECKING:
     from barnabas.metadata.image import MetadataImage
     from barnabas.protocol import messages
 
-P = TypeVar("P", bound=FetchPartition)
-V = TypeVar("V")
-K = TypeVar("K")
 
 PartitionKey = tuple[str | bytes, int]
 """(topic id or name, partition), depending on the request's version."""
 
 
-def asked_partitions(
+def asked_partitions[P: FetchPartition](
     topics: Iterable[messages.FetchRequestFetchTopic], make: type[P], *, with_ids: bool
 ) -> Sequence[P]:
     """Return the partitions in request order. A repeated one keeps its first position and last values (F6).
@@ -60,12 +57,12 @@ def change_partition(partition: FetchPartition, part: messages.FetchRequestFetch
     partition.log_start_offset = part.log_start_offset
 
 
-def shrunk(partitions: dict[K, V]) -> dict[K, V]:
+def shrunk[K, V](partitions: dict[K, V]) -> dict[K, V]:
     """Return the dict, or a smaller copy if most keys were removed: a dict does not shrink by itself."""
     return dict(partitions.items()) if getsizeof(partitions) > 4096 + 256 * len(partitions) else partitions
 
 
-def sort_out(
+def sort_out[P: FetchPartition](
     partitions: Iterable[P],
     image: MetadataImage,
     *,

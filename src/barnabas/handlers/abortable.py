@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from barnabas.net.connection_memory import ConnectionMemory
 
 
-class Abortable(Generator[Wait | None, Any, None]):
+class Abortable(Generator[Wait | None, Any]):
     """Wraps a request's steps (a generator) so that `abort` can end them by raising ProtocolError."""
 
-    def __init__(self, steps: Steps[None], memory: "ConnectionMemory", seats: Seats | None = None) -> None:
+    def __init__(self, steps: Steps[None], memory: ConnectionMemory, seats: Seats | None = None) -> None:
         self._steps = steps
         self._memory = memory
         self._work: Work | None = None

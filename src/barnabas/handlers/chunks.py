@@ -14,7 +14,8 @@ from typing import Any
 
 from barnabas.base import limits
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.request import NodeContext
+from barnabas.handlers.request import NodeContext, RequestContext
+from barnabas.handlers.services import NodeServices
 from barnabas.net.pipeline import REQUESTS_MAX
 from barnabas.protocol.frames import RequestHeader
 from barnabas.protocol.structures import Message
@@ -99,7 +100,7 @@ def _replaced(struct: Any, name: str, entries: list[Any]) -> Any:
     return copy
 
 
-class _ChunkContext(NodeContext):
+class _ChunkContext(RequestContext[NodeServices]):
     """The request context of one chunk, which keeps the response instead of sending it.
 
     Attributes:

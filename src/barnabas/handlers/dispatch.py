@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
 from barnabas.base.limits import INLINE_ENTRIES_MAX, KEPT_NAME_CHARS_MAX, REFUSED_ENTRIES_MAX
@@ -23,14 +23,13 @@ from barnabas.handlers.request import (
     UNCOUNTED_BYTES_MAX,
     NodeContext,
     RequestContext,
-    Services_co,
 )
 from barnabas.handlers.request_log import RequestLogEntry
 from barnabas.handlers.request_times import RequestTimesStatistics
 from barnabas.handlers.routes import ROUTES, Handle, Route
 from barnabas.handlers.seats import Seats
 from barnabas.handlers.served_version import ServedVersion
-from barnabas.handlers.services import BrokerServices
+from barnabas.handlers.services import BrokerServices, NodeServices
 from barnabas.protocol import frames, messages, schema
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, in_thread
@@ -62,7 +61,7 @@ _BULKY_BYTES_MIN = 1280 * 1024
 _BULKY_CHUNK_SIZE = 16
 
 
-class Dispatcher(Generic[Services_co]):
+class Dispatcher[Services: NodeServices = BrokerServices]:
     """Receives the requests of a node's listeners and passes each to its API's handler.
 
     Attributes:
@@ -89,7 +88,7 @@ class Dispatcher(Generic[Services_co]):
         "services",
     )
 
-    services: Services_co
+    services: Services
 
     def __init__(
         self,
@@ -125,18 +124,18 @@ class Dispatcher(Generic[Services_co]):
         for served in (self._served | self._served_unlimited).values():
             served.guard(handle)
 
-    def connection_opened(self, connection: "ClientConnection") -> None:
+    def connection_opened(self, connection: ClientConnection) -> None:
         """Give a connection its listener's principal, if any, and apply a new level of the request log."""
         connection.principal = self.listener_principals.get(connection.listener_name, connection.principal)
         self.services.request_log.refresh()
 
-    def connection_closed(self, connection: "ClientConnection") -> None:
+    def connection_closed(self, connection: ClientConnection) -> None:
         """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
         self.services.connection_gone(connection)
         if self.metering is not None:
             self.metering.connection_gone(connection)
 
-    def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
+    def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         """Parse a request frame and pass it to the fast path or its handler, which may respond later.
 
         Raises:
@@ -179,7 +178,7 @@ class Dispatcher(Generic[Services_co]):
             if one is not None and api_key in (None, key[0])
         ]
 
-    def _served_for(self, connection: "ClientConnection", header: frames.RequestHeader) -> ServedVersion:
+    def _served_for(self, connection: ClientConnection, header: frames.RequestHeader) -> ServedVersion:
         """As `_served_to`, but the ProtocolError names the client, which only sees its connection close."""
         try:
             return self._served_to(connection, header.api_key, header.api_version)
@@ -189,7 +188,7 @@ class Dispatcher(Generic[Services_co]):
                 client += f" ({software.name} {software.version})"
             raise ProtocolError(f"{client}: {error}") from error
 
-    def _served_to(self, connection: "ClientConnection", api_key: int, api_version: int) -> ServedVersion:
+    def _served_to(self, connection: ClientConnection, api_key: int, api_version: int) -> ServedVersion:
         """As `_served_version`, but a version beyond the connection's Kafka release is not supported."""
         release = self.services.release_for(connection)
         if release is not None and not release.offers(api_key, api_version):
@@ -222,7 +221,7 @@ class Dispatcher(Generic[Services_co]):
             served.guard(self._guarded_handle)
         return served
 
-    def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
         """React to a request queued behind another: complete a parked fetch, or start a Produce early (F33).
 
         Another fetch does not complete the parked one, unless it closes the session: a client that pipelines

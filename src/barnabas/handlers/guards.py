@@ -9,7 +9,8 @@ from copy import copy
 from typing import Any
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.request import NodeContext
+from barnabas.handlers.request import NodeContext, RequestContext
+from barnabas.handlers.services import NodeServices
 from barnabas.net.contracts import Part
 from barnabas.protocol.frames import RequestHeader
 from barnabas.protocol.structures import Message
@@ -85,7 +86,7 @@ def each(
     return guard
 
 
-class _AmendedContext(NodeContext):
+class _AmendedContext(RequestContext[NodeServices]):
     """A request context that lets the ACL and quota checks amend the response, last check first."""
 
     __slots__ = ("_amends", "_outer")

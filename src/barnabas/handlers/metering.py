@@ -212,7 +212,7 @@ class MeteredContext(RequestContext):
         wait(StepRunner(call_soon=runner.call_soon, run_blocking=run_blocking), resume)
 
     @property
-    def fetch_quota(self) -> "MeteredContext | None":  # type: ignore[override]
+    def fetch_quota(self) -> MeteredContext | None:  # type: ignore[override]
         return self if FETCH in self._buckets else None
 
     def fetch_bytes_max(self) -> int:

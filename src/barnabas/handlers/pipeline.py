@@ -13,15 +13,13 @@ if TYPE_CHECKING:
     from barnabas.replica.produce import AppendPartition
 
 
-def pipeline_if_safe(context: "RequestContext", idempotent: "Sequence[AppendPartition | Partition]") -> None:
+def pipeline_if_safe(context: RequestContext, idempotent: Sequence[AppendPartition | Partition]) -> None:
     """Let the next Produce start while this one waits, unless its batches with a producer id forbid that."""
     if not idempotent or not context.is_whole or have_no_other_replicas(context, idempotent):
         context.allow_pipelining(is_idempotent=bool(idempotent))
 
 
-def have_no_other_replicas(
-    context: "RequestContext", batches: "Sequence[AppendPartition | Partition]"
-) -> bool:
+def have_no_other_replicas(context: RequestContext, batches: Sequence[AppendPartition | Partition]) -> bool:
     """Return whether each of the batches' partitions has only one replica."""
     image = context.services.image
     return all(

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Generic, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
@@ -25,8 +25,6 @@ from barnabas.system.region import FileSlice
 from barnabas.timing.steps import Steps, in_thread
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
     from barnabas.fetch.context import FetchQuota
     from barnabas.handlers.request_log import RequestLogEntry
     from barnabas.handlers.served_version import ServedVersion
@@ -34,13 +32,6 @@ if TYPE_CHECKING:
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol.messages import ApiSpec, Message
     from barnabas.replica.fetch import FetchPartition
-
-    # Python 3.11's own TypeVar takes no default, and only the type checker needs one.
-    Services_co = TypeVar("Services_co", bound=NodeServices, default=BrokerServices, covariant=True)
-else:
-    from typing import TypeVar
-
-    Services_co = TypeVar("Services_co", covariant=True)
 
 _log = logging.getLogger(__name__)
 
@@ -62,7 +53,7 @@ def _release_slices(response: Struct) -> None:
             left += found
 
 
-class RequestContext(Generic[Services_co]):
+class RequestContext[Services: NodeServices = BrokerServices]:
     """One request in flight: its header, connection and timing, and the methods that respond to it.
 
     Its services are a broker's, unless the type says otherwise: see `NodeContext`. Times are monotonic.
@@ -91,19 +82,19 @@ class RequestContext(Generic[Services_co]):
 
     is_whole = True
     """False if the response is not sent as it is: for one chunk of a request, or if a check amends it."""
-    fetch_quota: "FetchQuota | None" = None
+    fetch_quota: FetchQuota | None = None
     has_request_quota = False
     """Whether the time that the request takes is charged to its client."""
 
     def __init__(
         self,
-        services: Services_co,
-        connection: "ClientConnection",
-        served: "ServedVersion",
+        services: Services,
+        connection: ClientConnection,
+        served: ServedVersion,
         header: frames.RequestHeader,
         received_us: int,
     ) -> None:
-        self.services = services
+        self.services: Final = services
         self.connection = connection
         self.served = served
         _, self.api_version, self.correlation_id, self.client_id, _ = header
@@ -112,7 +103,7 @@ class RequestContext(Generic[Services_co]):
         self.log_entry: RequestLogEntry | None = None
 
     @property
-    def spec(self) -> "ApiSpec":
+    def spec(self) -> ApiSpec:
         return self.served.route.spec
 
     @property
@@ -150,7 +141,7 @@ class RequestContext(Generic[Services_co]):
         """Return whether the client has Write on this transactional id. A denial is not logged."""
         return self.allows(Operation.WRITE, Resource.TRANSACTIONAL_ID, transactional_id, quiet=True)
 
-    def admit_follower(self: "RequestContext") -> bool:
+    def admit_follower(self: RequestContext) -> bool:
         """Count this request as a follower's Fetch; return whether the fast path may serve it.
 
         False if the client lacks ClusterAction or a replication throttle is set.
@@ -163,7 +154,7 @@ class RequestContext(Generic[Services_co]):
         self.served = self.served.for_followers()
         return not replication.leader_throttle.is_set
 
-    def note_fetch_errors(self, failed: "Iterable[tuple[FetchPartition, int]]") -> None:
+    def note_fetch_errors(self, failed: Iterable[tuple[FetchPartition, int]]) -> None:
         for asked, code in islice(failed, PER_REQUEST_MAX):
             self.services.refusals.note(
                 self, code, topic=asked.topic, partition=asked.partition, offset=asked.fetch_offset
@@ -184,7 +175,7 @@ class RequestContext(Generic[Services_co]):
             if supported >> one & 1 and self.allows(one, resource, name, quiet=True)
         )
 
-    def serve(self, request: "Message") -> None:
+    def serve(self, request: Message) -> None:
         """Call the handler and send the response that it returns, or an error response if it raises.
 
         Raises:
@@ -205,7 +196,7 @@ class RequestContext(Generic[Services_co]):
         if response is not None:
             self.respond(response)
 
-    def run(self, request: "Message | None", steps: Steps[None]) -> None:
+    def run(self, request: Message | None, steps: Steps[None]) -> None:
         """Finish a request with a generator that must respond; other clients are served at each yield.
 
         The steps run to their end even if the client disconnects, unless the memory limit evicts its
@@ -221,7 +212,7 @@ class RequestContext(Generic[Services_co]):
         if (memory := self.connection.memory) is not None:
             memory.hold(size_bytes)
 
-    def _guarded(self, request: "Message | None", steps: Steps[None]) -> Steps[None]:
+    def _guarded(self, request: Message | None, steps: Steps[None]) -> Steps[None]:
         try:
             try:
                 yield from steps
@@ -242,7 +233,7 @@ class RequestContext(Generic[Services_co]):
         if self.is_whole and not self.connection.is_open:
             self.services.connection_gone(self.connection)
 
-    def refuse(self, request: "Message", error: ApiError) -> Steps[None]:
+    def refuse(self, request: Message, error: ApiError) -> Steps[None]:
         """Send an error response, built on a worker thread because the request may be huge."""
         make = partial(self.served.route.error_response, request, error, self.api_version)
         response = yield from in_thread(make)
@@ -261,7 +252,7 @@ class RequestContext(Generic[Services_co]):
         """Close the request's connection without responding."""
         self.connection.close(reason)
 
-    def respond_large(self, response: "Message", entries: int | None = None) -> Steps[None]:
+    def respond_large(self, response: Message, entries: int | None = None) -> Steps[None]:
         """Send a response, encoded on a worker thread unless it is known to have few entries."""
         if entries is not None and entries <= INLINE_ENTRIES_MAX:
             self.respond(response)
@@ -276,7 +267,7 @@ class RequestContext(Generic[Services_co]):
             raise
         self.respond_parts(parts)
 
-    def respond(self, response: "Message") -> None:
+    def respond(self, response: Message) -> None:
         """Encode and send a response. The connection takes ownership of its file slices.
 
         An encoding error closes this connection and is not raised, because the caller may be completing many
@@ -295,14 +286,14 @@ class RequestContext(Generic[Services_co]):
             return
         self.respond_parts(parts)
 
-    def respond_parts(self, parts: "Sequence[Part]") -> None:
+    def respond_parts(self, parts: Sequence[Part]) -> None:
         """Send a whole response that the handler has encoded itself, header first."""
         if (pipeline := self.connection.pipeline) is None:
             self._send(parts)
         else:
             pipeline.complete(self, partial(self._send, parts))
 
-    def _send(self, parts: "Sequence[Part]") -> None:
+    def _send(self, parts: Sequence[Part]) -> None:
         self.responded_us = self.services.clock.monotonic_us()
         self.connection.respond(parts, self._is_sent)
 
@@ -324,7 +315,7 @@ class RequestContext(Generic[Services_co]):
         self.connection.complete_without_response()
         self._is_sent()
 
-    def allow_pipelining(self: "RequestContext", *, is_idempotent: bool = False) -> None:
+    def allow_pipelining(self: RequestContext, *, is_idempotent: bool = False) -> None:
         """Let the connection's next Produce start while this one, already appended, waits to respond."""
         connection = self.connection
         if self.is_whole:
@@ -334,8 +325,8 @@ class RequestContext(Generic[Services_co]):
             connection.show_waiting()
 
     def leader_endpoints(
-        self: "RequestContext", node_ids: Sequence[int]
-    ) -> "list[messages.FetchResponseNodeEndpoint]":
+        self: RequestContext, node_ids: Sequence[int]
+    ) -> list[messages.FetchResponseNodeEndpoint]:
         """Return these brokers' addresses on the client's listener, for a Fetch response (KIP-951)."""
         return [
             messages.FetchResponseNodeEndpoint(node_id=node_id, host=at.host, port=at.port, rack=at.rack)
@@ -356,5 +347,5 @@ class RequestContext(Generic[Services_co]):
         )
 
 
-NodeContext: TypeAlias = RequestContext["NodeServices"]
+type NodeContext = RequestContext[NodeServices]
 """The context of a request that a dedicated controller may serve too."""

@@ -51,7 +51,7 @@ def _chunked(size: int, request: str, response: str = "", **options: Any) -> Bou
     return Bound(entries_max, REQUEST_BYTES_MAX, (_chunking(size, request, response, **options),))
 
 
-def _lists_latest_offsets(request: "messages.ListOffsetsRequest") -> bool:
+def _lists_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
     """Return whether a ListOffsets asks only for latest offsets, and few enough to serve inline.
 
     Each takes about a microsecond, unlike a search by time.

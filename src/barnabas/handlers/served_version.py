@@ -47,7 +47,7 @@ class ServedVersion:
     )
 
     def __init__(
-        self, route: "Route", api_version: int, steps: StepRunner | None = None, seats: Seats | None = None
+        self, route: Route, api_version: int, steps: StepRunner | None = None, seats: Seats | None = None
     ) -> None:
         self.seats = seats
         self.steps = steps or StepRunner()
@@ -66,13 +66,13 @@ class ServedVersion:
         self.followers: ServedVersion | None = None
         self.guarded_handle: Handle | None = None
 
-    def guard(self, handle: "Handle | None") -> None:
+    def guard(self, handle: Handle | None) -> None:
         """Set `guarded_handle`, also for the fetches of followers."""
         self.guarded_handle = handle
         if self.followers is not None:
             self.followers.guarded_handle = handle
 
-    def for_followers(self) -> "ServedVersion":
+    def for_followers(self) -> ServedVersion:
         """Return a copy with separate counters for followers' fetches, created on first use."""
         if self.followers is None:
             self.followers = ServedVersion(self.route, self.times.api_version, self.steps, self.seats)

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from barnabas.metadata.image import MetadataDelta, MetadataImage
-
-Key = TypeVar("Key")
 
 
 def swap_image(live: MetadataImage, loaded: MetadataImage) -> MetadataDelta:
@@ -37,5 +34,5 @@ def swap_image(live: MetadataImage, loaded: MetadataImage) -> MetadataDelta:
     return delta
 
 
-def _changed(before: Mapping[Key, object], after: Mapping[Key, object]) -> set[Key]:
+def _changed[Key](before: Mapping[Key, object], after: Mapping[Key, object]) -> set[Key]:
     return {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)}

@@ -9,12 +9,10 @@ from __future__ import annotations
 import os
 import sys
 from importlib import import_module
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 if TYPE_CHECKING:
     from barnabas.native._speedups import Extension
-
-_Function = TypeVar("_Function")
 
 
 def _load() -> tuple[Extension | None, str | None]:
@@ -39,7 +37,7 @@ def _load() -> tuple[Extension | None, str | None]:
 extension, fallback_notice = _load()
 
 
-def accelerated(name: str, reference: _Function) -> _Function:
+def accelerated[Function](name: str, reference: Function) -> Function:
     """Return the extension's function of this name, or `reference` without the extension."""
-    function: _Function = reference if extension is None else getattr(extension, name)
+    function: Function = reference if extension is None else getattr(extension, name)
     return function

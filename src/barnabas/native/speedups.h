@@ -1,6 +1,6 @@
 /* A bounds-checked cursor over untrusted bytes, and the functions of the extension. */
 #pragma once
-#define Py_LIMITED_API 0x030B0000
+#define Py_LIMITED_API 0x030E0000
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 #include <stdbool.h>

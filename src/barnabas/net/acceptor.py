@@ -199,7 +199,7 @@ class Acceptor:
         self._throttle.warning(log, message, host, self.counts.limits.per_ip(host))
         return False
 
-    def _tls_handshakes(self) -> "Handshakes":
+    def _tls_handshakes(self) -> Handshakes:
         if self._handshakes is None:
             from barnabas.net.handshakes import Handshakes  # noqa: PLC0415 - only TLS needs it
 

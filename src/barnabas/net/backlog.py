@@ -8,9 +8,8 @@ would wait for the sum of everything before it.
 from collections.abc import Hashable
 from heapq import heappop, heappush
 from itertools import count
-from typing import Final, Generic, TypeVar
+from typing import Final
 
-Sender = TypeVar("Sender", bound=Hashable)
 Lane = tuple[str, bytes, int]
 """Principal, API key, and size class."""
 
@@ -29,7 +28,7 @@ def lane_of(principal: str, frame: memoryview) -> Lane:
     return principal, bytes(frame[:2]), len(frame).bit_length() // 3
 
 
-class Backlog(Generic[Sender]):
+class Backlog[Sender: Hashable]:
     """The connections whose next request is postponed.
 
     Attributes:

@@ -21,7 +21,7 @@ class ConnectionMemory:
 
     __slots__ = ("_connection", "_login_from", "_loop", "_request_bytes", "_tasks", "counted_bytes", "id")
 
-    def __init__(self, connection: "Connection", loop: ConnectionLoop) -> None:
+    def __init__(self, connection: Connection, loop: ConnectionLoop) -> None:
         self.id = connection.id
         self.counted_bytes = 0
         self._connection: Connection | None = connection  # None once it is closed

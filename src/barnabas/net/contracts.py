@@ -35,12 +35,10 @@ class SaslState(Protocol):
 
     def admit(self, frame: memoryview) -> bool: ...
 
-    def handshake(
-        self, mechanism: str, version: int, reply: Callable[["messages.Message"], None]
-    ) -> None: ...
+    def handshake(self, mechanism: str, version: int, reply: Callable[[messages.Message], None]) -> None: ...
 
     def authenticate(
-        self, message: bytes, reply: Callable[["messages.SaslAuthenticateResponse"], None]
+        self, message: bytes, reply: Callable[[messages.SaslAuthenticateResponse], None]
     ) -> None: ...
 
     def end_if_deleted(self, users: Container[str]) -> bool: ...
@@ -73,11 +71,11 @@ class ClientConnection(Protocol):
     requests_in_flight: int = 0
     version_requests: int = 0
     outlives_peer: bool = False
-    context: "ClientInformation | None" = None
+    context: ClientInformation | None = None
     sasl: SaslState | None = None
-    pipeline: "Pipeline | None" = None
+    pipeline: Pipeline | None = None
     has_peer_left: bool = False
-    sent_records: "SentRecords | None" = None
+    sent_records: SentRecords | None = None
     frame_bytes_max: int = 0
 
     def __hash__(self) -> int:
@@ -94,11 +92,11 @@ class ClientConnection(Protocol):
         """Whether a response can still be sent."""
 
     @property
-    def memory(self) -> "ConnectionMemory | None":
+    def memory(self) -> ConnectionMemory | None:
         return None
 
     @property
-    def traffic(self) -> "ListenerTraffic | None":
+    def traffic(self) -> ListenerTraffic | None:
         return None
 
     @property
@@ -110,11 +108,11 @@ class ClientConnection(Protocol):
         """Note that the next response has this many bytes of records, so that `transfer` can follow it."""
         return
 
-    def transfer(self) -> "Transfer | None":
+    def transfer(self) -> Transfer | None:
         """Return the last response with records if it has not arrived, or had not at the close."""
         return None
 
-    def tcp_state(self) -> "TcpState | None":
+    def tcp_state(self) -> TcpState | None:
         """Return what the kernel knows about the bytes sent, if it tells. That takes two system calls."""
         return None
 
@@ -291,7 +289,7 @@ class Transport(Protocol):
     def cork(self, on: bool) -> None:
         """Set or clear TCP_CORK, which holds back partial packets."""
 
-    def tcp_state(self) -> "TcpState | None":
+    def tcp_state(self) -> TcpState | None:
         """Return what the kernel knows about the bytes sent, if it tells."""
 
     def finish_sending(self) -> None:
@@ -348,16 +346,16 @@ class ConnectionLoop(Protocol):
     receive_buffer: bytearray
     receive_view: memoryview
     staging: memoryview
-    frame_memory: "FrameMemory"
-    memory: "MemoryLimit"
-    login_memory: "MemoryLimit"
+    frame_memory: FrameMemory
+    memory: MemoryLimit
+    login_memory: MemoryLimit
     monotonic_ms: Callable[[], int]
-    throttle: "LogThrottle"
+    throttle: LogThrottle
     is_stopping: bool
-    cold_reads: "ColdReads | None"
-    received: list[tuple["Connection", memoryview]]
+    cold_reads: ColdReads | None
+    received: list[tuple[Connection, memoryview]]
     is_gathering: bool
-    gathered: list["Connection"]
+    gathered: list[Connection]
 
     def defer(self, callback: Callable[[], None]) -> bool:
         """See `ClientConnection.defer`."""
@@ -368,16 +366,16 @@ class ConnectionLoop(Protocol):
     def send_gathered(self) -> None:
         """Send the small responses that connections held back while a batch of requests was served."""
 
-    def postpone(self, connection: "Connection", frame: memoryview) -> bool:
+    def postpone(self, connection: Connection, frame: memoryview) -> bool:
         """Return False to serve a request now. If True, the loop calls the connection's `take_turn` later."""
 
-    def watch(self, connection: "Connection", interest: int) -> None:
+    def watch(self, connection: Connection, interest: int) -> None:
         """Change the events for which a connection is polled."""
 
-    def advance_soon(self, connection: "Connection") -> None:
+    def advance_soon(self, connection: Connection) -> None:
         """Call the connection's `advance` before the loop next waits."""
 
-    def forget(self, connection: "Connection") -> None:
+    def forget(self, connection: Connection) -> None:
         """Unregister a closed connection."""
 
     def slice_failed(self, failed: FileSlice, cause: OSError) -> None:

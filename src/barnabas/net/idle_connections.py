@@ -4,7 +4,7 @@ Connections are bucketed by idle deadline. When a bucket expires, those that wer
 to a later one. Each connection is thus visited once per idle period, however many requests it sends.
 """
 
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 BUCKETS_PER_IDLE_TIME = 16
 
@@ -20,10 +20,7 @@ class Idler(Protocol):
         """Whether a request is in flight or reading is paused. Neither counts as idle time."""
 
 
-IdlerT = TypeVar("IdlerT", bound=Idler)
-
-
-class IdleConnections(Generic[IdlerT]):
+class IdleConnections[IdlerT: Idler]:
     """Connections grouped by idle deadline."""
 
     __slots__ = ("_buckets", "_width_ms", "max_idle_ms")

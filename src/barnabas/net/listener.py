@@ -127,7 +127,7 @@ class Listener:
         if listens:
             self.listen()
 
-    def at_host(self, host: str) -> "Listener":
+    def at_host(self, host: str) -> Listener:
         """Return this listener bound to the same port of a second address. Raises ListenError."""
         config = replace(self.config, host=host, port=self.port, tls=None)
         second = Listener(config, self.handler, listens=self.is_listening)
@@ -254,7 +254,7 @@ def _resolve(config: ListenerConfig) -> tuple[int, tuple[str, int]]:
         found = socket.getaddrinfo(
             host, config.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE | socket.AI_ADDRCONFIG
         )
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         # AI_ADDRCONFIG rejects a family without a configured interface, such as ::1 in some containers.
         try:
             found = socket.getaddrinfo(host, config.port, type=socket.SOCK_STREAM)

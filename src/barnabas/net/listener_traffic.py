@@ -55,7 +55,7 @@ class ListenerTraffic:
         self.bytes_received = 0
         self.bytes_sent = 0
 
-    def retire(self, connection: "Connection") -> None:
+    def retire(self, connection: Connection) -> None:
         """Remove a closing connection, and add its counters to the totals."""
         self.connections.discard(connection)
         self.requests_received += connection.requests_received

@@ -81,7 +81,7 @@ def _translating_errors(path: str, timeout_s: float) -> Iterator[None]:
         yield
     except TimeoutError:
         raise NoBrokerError(f"{path}: no response within {timeout_s:g} s") from None
-    except (FileNotFoundError, ConnectionRefusedError):
+    except FileNotFoundError, ConnectionRefusedError:
         raise NoBrokerError(f"{path}: no broker runs on this directory") from None
     except OSError as error:
         raise NoBrokerError(f"{path}: {error.strerror or error}") from error

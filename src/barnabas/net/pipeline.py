@@ -22,7 +22,7 @@ class Pipeline:
 
     __slots__ = ("_connection", "_is_clustered", "_requests_max", "_responses")
 
-    def __init__(self, connection: "ClientConnection", *, is_clustered: bool = False) -> None:
+    def __init__(self, connection: ClientConnection, *, is_clustered: bool = False) -> None:
         self._connection, self._is_clustered = connection, is_clustered
         self._requests_max = REQUESTS_MAX
         self._responses: dict[Hashable, Callable[[], None] | None] = {}

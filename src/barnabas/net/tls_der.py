@@ -13,7 +13,7 @@ class Element(NamedTuple):
     content: bytes
     encoded: bytes
 
-    def children(self, tag: int | None = None) -> list["Element"]:
+    def children(self, tag: int | None = None) -> list[Element]:
         """Return the nested elements. Raise ValueError if one is malformed or has a tag other than `tag`."""
         return list(elements(self.content, tag))
 

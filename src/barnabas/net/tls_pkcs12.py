@@ -40,7 +40,7 @@ def trusted_certificates(store: bytes, password: bytes, *, has_key: bool) -> lis
             attributes = {one.children()[0].object_id() for group in rest for one in group.children()}
             if kind.object_id() == _CERTIFICATE_BAG and attributes & marks:
                 found.append(sequence(value.content)[1].children()[0].content)
-    except (ValueError, LookupError, OverflowError):
+    except ValueError, LookupError, OverflowError:
         return None
     return found
 
@@ -63,7 +63,7 @@ def marks_all(store: bytes, certificates: Sequence[tuple[bytes, str]]) -> bool:
     try:
         (safe,) = _safes(store)
         encrypted = safe.children()[1].children()[0].children()[1].children()[2]
-    except (ValueError, LookupError, OverflowError):
+    except ValueError, LookupError, OverflowError:
         return False
     return len(encrypted.content) == _wrapped(bags) // 8 * 8 + 8
 

@@ -141,7 +141,7 @@ def _trusted_pkcs12(store: StoreConfig) -> str:
     return "".join(map(DER_cert_to_PEM_cert, trusted))
 
 
-def _certificates(found: "PKCS12KeyAndCertificates") -> list[bytes]:
+def _certificates(found: PKCS12KeyAndCertificates) -> list[bytes]:
     """Return every certificate in DER, the private key's certificate first."""
     from cryptography.hazmat.primitives.serialization import Encoding  # noqa: PLC0415 - optional
 
@@ -149,7 +149,7 @@ def _certificates(found: "PKCS12KeyAndCertificates") -> list[bytes]:
     return [entry.certificate.public_bytes(Encoding.DER) for entry in entries]
 
 
-def _read_pkcs12(store: StoreConfig) -> tuple[bytes, "PKCS12KeyAndCertificates"]:
+def _read_pkcs12(store: StoreConfig) -> tuple[bytes, PKCS12KeyAndCertificates]:
     if store.type.upper() not in ("PKCS12", "JKS"):
         raise TlsConfigError(f"{store.prefix}.type={store.type}: only PEM, PKCS12 and JKS are supported")
     if store.location is None:

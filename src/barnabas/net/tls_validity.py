@@ -20,7 +20,7 @@ class Validity(NamedTuple):
     not_after: datetime
 
     @classmethod
-    def of(cls, certificate: bytes) -> "Validity":
+    def of(cls, certificate: bytes) -> Validity:
         """Read a DER certificate, or raise ValueError."""
         signed, *_ = sequence(certificate)
         _algorithm, _issuer, period, *_ = (field for field in signed.children() if field.tag == SEQUENCE)

@@ -77,7 +77,7 @@ class FieldSpec:
     ignorable: bool
     map_key: bool
     never_compact: bool
-    struct: "StructSpec | None"
+    struct: StructSpec | None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -176,7 +176,7 @@ def _parse_head(file: str, line: str) -> MessageHead:
             "unstable" in options,
             tuple(listeners.split(",")) if listeners else (),
         )
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise CatalogueError(f"{file}: no message starts with {line!r}") from None
 
 

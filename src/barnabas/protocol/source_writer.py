@@ -65,7 +65,7 @@ class SourceWriter:
         """Collect a fixed-size value of the current field, to share one struct with its neighbours."""
         self._run.append((".".join(self._path), characters, expression))
 
-    def take_run(self) -> "FixedRun | None":
+    def take_run(self) -> FixedRun | None:
         """Return the fixed-size values collected since the last call as one struct, or None."""
         run, self._run = self._run, []
         if not run:

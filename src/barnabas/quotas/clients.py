@@ -41,7 +41,7 @@ class Window(NamedTuple):
     sample_s: int = 1
 
     @classmethod
-    def of(cls, settings: Settings, prefix: str) -> "Window":
+    def of(cls, settings: Settings, prefix: str) -> Window:
         return cls(settings.integer(f"{prefix}.num"), settings.integer(f"{prefix}.size.seconds"))
 
     def bucket(self, rate: float, now_ms: int, *, full: bool = False) -> Bucket:

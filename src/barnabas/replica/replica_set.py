@@ -19,10 +19,10 @@ class IsrPolicy(Protocol):
     def is_joining(self, follower: FollowerState, log_end_offset: int) -> bool:
         """Whether a follower outside the ISR is caught up and eligible, so the HW waits for it."""
 
-    def outsider_fetched(self, partition: "Partition", follower: FollowerState) -> None:
+    def outsider_fetched(self, partition: Partition, follower: FollowerState) -> None:
         """Called when a follower outside the ISR has fetched, since it may now be able to join."""
 
-    def leader_failed(self, partition: "Partition", reason: str) -> None:
+    def leader_failed(self, partition: Partition, reason: str) -> None:
         """Called when the leader's log is corrupt, so that another replica may take over."""
 
 

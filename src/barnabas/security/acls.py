@@ -38,7 +38,7 @@ class Acl(NamedTuple):
     permission_type: int
 
     @classmethod
-    def of(cls, message: Any) -> "Acl":
+    def of(cls, message: Any) -> Acl:
         """Return the ACL in a metadata record or a DeleteAcls result."""
         return cls(*[getattr(message, name) for name in cls._fields])
 
@@ -61,7 +61,7 @@ class AclFilter(NamedTuple):
     permission_type: int = ANY
 
     @classmethod
-    def of(cls, message: Any) -> "AclFilter":
+    def of(cls, message: Any) -> AclFilter:
         """Return the filter of a request.
 
         Raises:

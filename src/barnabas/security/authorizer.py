@@ -50,7 +50,7 @@ class Authorizer:
         self._cached = 0
         self._log_second = self._lines = 0
 
-    def access(self, principal: str, host: str) -> "Access":
+    def access(self, principal: str, host: str) -> Access:
         """Return a client's cached `Access`; an ACL change or a full cache replaces it with a new object."""
         records = self._image.security
         if records.acls_revision is not self._revision:
@@ -76,7 +76,7 @@ class Authorizer:
         self._clients, self._cached = {}, 0
 
     def log_denial(
-        self, access: "Access", operation: Operation, resource: Resource, name: str, api: str
+        self, access: Access, operation: Operation, resource: Resource, name: str, api: str
     ) -> None:
         """Count a denial and log it in Kafka's format, up to a limit per second."""
         self.denials += 1

@@ -34,8 +34,8 @@ class ClientSecurity:
         unused_options: the options in `sasl.jaas.config` that have no effect.
     """
 
-    tls: "ssl.SSLContext | None" = None
-    credentials: "Credentials | None" = None
+    tls: ssl.SSLContext | None = None
+    credentials: Credentials | None = None
     unused_options: tuple[str, ...] = ()
 
     @classmethod
@@ -43,9 +43,9 @@ class ClientSecurity:
         cls,
         get: Lookup,
         options: Mapping[str, str] | None = None,
-        choose_key: "ChooseKey | None" = None,
+        choose_key: ChooseKey | None = None,
         log_dir: str | None = None,
-    ) -> "ClientSecurity":
+    ) -> ClientSecurity:
         """Read the client's security properties through `get`, or raise SecurityConfigError.
 
         Args:
@@ -85,9 +85,7 @@ class ClientSecurity:
         return cls(tls, _credentials(mechanism, get, options, log_dir), tuple(unused))
 
 
-def _credentials(
-    mechanism: str, get: Lookup, options: Mapping[str, str], log_dir: str | None
-) -> "Credentials":
+def _credentials(mechanism: str, get: Lookup, options: Mapping[str, str], log_dir: str | None) -> Credentials:
     from barnabas.security.sasl.client import Credentials  # noqa: PLC0415 - hashlib loads OpenSSL
 
     is_token = options.get("tokenauth", "").lower() == "true"

@@ -119,7 +119,7 @@ def send(
         raise (UntrustedServerError if is_untrusted else OSError)(str(error.reason)) from None
     except OSError as error:
         raise OSError(str(error)) from None
-    except (HTTPException, ValueError):
+    except HTTPException, ValueError:
         raise OSError("the URL, a header or the HTTP response is malformed") from None
     if len(content) > bytes_max:
         raise OSError(f"the content is larger than {bytes_max} bytes")

@@ -30,7 +30,7 @@ def load_library() -> None:
     """Import `security.sasl.kerberos`, or raise SecurityConfigError with what to install."""
     try:
         import barnabas.security.sasl.kerberos  # noqa: F401, PLC0415
-    except (ImportError, OSError):
+    except ImportError, OSError:
         raise SecurityConfigError(
             f"Kerberos (GSSAPI) needs {install_hint('kerberos')}. On Linux, building it needs a compiler and "
             "Kerberos's headers, which Debian calls libkrb5-dev"
@@ -62,7 +62,7 @@ def keytab_of(options: Mapping[str, str]) -> tuple[str, str] | None:
 
 def kerberos_client(
     get: Callable[[str], str | None], options: Mapping[str, str], log_dir: str | None
-) -> "KerberosClient":
+) -> KerberosClient:
     """Return the login for a module's options, or without those for librdkafka's properties."""
     names = {options.get("serviceName"), get(_SERVICE_KEY)} - {None, ""}
     if len(names) > 1:

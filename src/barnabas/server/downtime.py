@@ -38,7 +38,7 @@ class ClockReading(NamedTuple):
     def lead_ms(self) -> int:
         return self.seen_ms - self.trusted_ms
 
-    def at_startup(self, now_ms: int) -> "ClockReading":
+    def at_startup(self, now_ms: int) -> ClockReading:
         """Return the reading for a run that starts now.
 
         A hold ends an hour after it began, or frequent restarts could suspend retention for ever.

@@ -6,7 +6,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from barnabas.base.clock import Clock
 from barnabas.config.listeners import ListenerAddress
@@ -144,7 +144,7 @@ def make_quotas(settings: Settings, image: MetadataImage, clock: Clock) -> Clien
 
 def restrict(
     services: NodeServices,
-    dispatchers: Sequence[Dispatcher[NodeServices]],
+    dispatchers: Sequence[Dispatcher[Any]],
     settings: Settings,
     quotas_changed: Callable[[ClientQuotas], None] = lambda _: None,
 ) -> None:

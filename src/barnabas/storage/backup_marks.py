@@ -99,7 +99,7 @@ def read_mark(disk: Disk, root: str) -> BackupMark | None:
 def decode_mark(content: bytes) -> BackupMark:
     try:
         fields = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     match fields:
         case {"time_s": int(time_s), "logs": list(logs), "replaced_epoch": int() | None as epoch} if (
@@ -153,5 +153,5 @@ def last_backup_s(directory: LogDirectory) -> int:
     try:
         with closing(directory.disk.open_readonly(f"{directory.path}/{LAST_BACKUP_FILE}")) as file:
             return max(0, int(file.read_at(0, 20)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0

@@ -71,10 +71,10 @@ log = logging.getLogger(__name__)
 class FlushTaker(Protocol):
     """Syncs logs that reach `flush.messages`, so that an append does not wait for the disk."""
 
-    def flush_soon(self, appended: "Log") -> None:
+    def flush_soon(self, appended: Log) -> None:
         """Schedule a sync of the whole log. If it runs at once, this may raise KAFKA_STORAGE_ERROR."""
 
-    def released(self, synced: "Log") -> None:
+    def released(self, synced: Log) -> None:
         """Called when a sync lets more of the log be read and acknowledged."""
 
 
@@ -407,7 +407,7 @@ class Log:
                     self.log_end_offset,
                     may_wait=may_wait,
                 )
-            except (ColdReadError, ApiError):
+            except ColdReadError, ApiError:
                 data.records.release()
                 raise
             except OSError as error:

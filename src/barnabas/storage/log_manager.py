@@ -361,7 +361,7 @@ class LogManager:
                 self._running.remove(task)
 
     @property
-    def scrub(self) -> "Scrub":
+    def scrub(self) -> Scrub:
         """Imported and created on first use, which is long after startup."""
         if self._scrub is None:
             from barnabas.storage.scrub import Scrub  # noqa: PLC0415

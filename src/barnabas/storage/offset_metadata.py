@@ -26,7 +26,7 @@ class LogOffsetMetadata(NamedTuple):
         """Whether the position is unknown. `Log.offset_metadata` finds it."""
         return self.segment_base_offset == UNKNOWN_SEGMENT and self.position_in_segment == UNKNOWN_POSITION
 
-    def on_older_segment(self, that: "LogOffsetMetadata") -> bool:
+    def on_older_segment(self, that: LogOffsetMetadata) -> bool:
         """Whether this offset's segment comes before that one's; False when either is unknown."""
         if self.message_offset_only or that.message_offset_only:
             return False

@@ -50,7 +50,7 @@ def read_topic_id(disk: Disk, directory: str) -> bytes | None:
         return uuid_from_text(fields["topic_id"])
     except PartitionMetadataError:
         raise
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise TornPartitionMetadataError(f"{path} names no topic id") from None
 
 

@@ -55,14 +55,12 @@ class RetentionRules:
     needs_space: bool = False
 
     @classmethod
-    def at_present(
-        cls, clock: Timeline, *, trusts_future: bool, needs_space: bool = False
-    ) -> "RetentionRules":
+    def at_present(cls, clock: Timeline, *, trusts_future: bool, needs_space: bool = False) -> RetentionRules:
         return cls(
             now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=clock, needs_space=needs_space
         )
 
-    def at(self, now_ms: int) -> "RetentionRules":
+    def at(self, now_ms: int) -> RetentionRules:
         """Return the rules that will apply at a later wall time."""
         return replace(self, now_ms=now_ms, timeline=None)
 

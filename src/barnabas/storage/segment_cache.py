@@ -42,7 +42,7 @@ class SegmentCache:
         self._misses = 0
         self.used: Callable[[LogSegment], None] = self._open.move_to_end
 
-    def opened(self, segment: "LogSegment") -> None:
+    def opened(self, segment: LogSegment) -> None:
         """Register an open file, and close another if that exceeds the limit.
 
         Clients visit their partitions in turn, so the least recently used file is often the next one needed:
@@ -60,7 +60,7 @@ class SegmentCache:
                     break
         self._newest.append(segment)
 
-    def loaded(self, segment: "LogSegment") -> None:
+    def loaded(self, segment: LogSegment) -> None:
         """Register a sealed segment's indexes; above the memory limit, unload those loaded earliest."""
         held = self._held
         self._index_bytes += segment.held_index_bytes - held.pop(segment, 0)
@@ -70,12 +70,12 @@ class SegmentCache:
             self._index_bytes -= size
             oldest.drop_indexes()
 
-    def closed(self, segment: "LogSegment") -> None:
+    def closed(self, segment: LogSegment) -> None:
         self._open.pop(segment, None)
         if segment in self._newest:
             self._newest.remove(segment)
 
-    def forget(self, segment: "LogSegment") -> None:
+    def forget(self, segment: LogSegment) -> None:
         """Stop counting the indexes of a segment that is deleted or active again."""
         self._index_bytes -= self._held.pop(segment, 0)
 

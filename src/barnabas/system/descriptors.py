@@ -16,7 +16,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from barnabas.base.retries import next_backoff
 
@@ -25,8 +25,6 @@ if sys.platform != "win32":
 
 _log = logging.getLogger(__name__)
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SHORTAGES: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS))
 """Transient errors that do not indicate a disk failure."""
@@ -70,7 +68,7 @@ def _file_share() -> int:
     return min(_FILE_SHARE_MAX, limit() // 8)
 
 
-def retrying(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def retrying[**P, T](call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Return `call(...)`, retrying forever if out of descriptors or kernel memory. It must be repeatable.
 
     A segment roll or a topic creation cannot be abandoned halfway, so to its caller a shortage looks like a

@@ -10,7 +10,7 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from barnabas.system import file_calls
 from barnabas.system.descriptors import SHORTAGES, TABLE, Descriptor, FileEntry, retrying
@@ -27,7 +27,6 @@ _IOV_MAX = 1024
 _REWRITE_BYTES = 1 << 20
 TEMPORARY_SUFFIX = ".tmp"
 
-T = TypeVar("T")
 
 _lent = threading.local()
 """Keeps the descriptor open that `fileno` last returned on each thread."""
@@ -169,7 +168,7 @@ class OsFile:
         if reopen_flags is not None:
             TABLE.add(self._entry, reopen_flags)
 
-    def _call(self, call: Callable[..., T], *arguments: object) -> T:
+    def _call[T](self, call: Callable[..., T], *arguments: object) -> T:
         held = self._entry.descriptor or retrying(TABLE.resume, self._entry)
         return retrying(call, held.fd, *arguments)
 
@@ -402,7 +401,7 @@ def _mode(path: str) -> int:
     """Return a path's mode; 0 if stat fails. Unlike `os.path.exists`, it retries during a shortage."""
     try:
         return retrying(os.stat, path).st_mode
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -30,7 +30,7 @@ NO_DESCRIPTOR: Final = 2**31 - 1
 def _works(probe: Callable[..., object], *arguments: object) -> bool:
     try:
         retrying(probe, *arguments)
-    except (AttributeError, NotImplementedError, OSError):
+    except AttributeError, NotImplementedError, OSError:
         return False
     return True
 
@@ -76,7 +76,7 @@ def _load_libc() -> Any:
         import ctypes  # noqa: PLC0415 - missing from interpreters built without libffi
 
         return ctypes.CDLL(None, use_errno=True)
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return None
 
 

@@ -8,17 +8,14 @@ import queue
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Generic, TypeVar
 
 from barnabas.system.worker import WorkerPool
-
-T = TypeVar("T")
 
 _WAIT_S = 0.25
 """The interval between `while_waiting` callbacks."""
 
 
-class OrderedWork(Generic[T]):
+class OrderedWork[T]:
     """Runs calls in parallel worker threads; the caller takes the results in the order of the calls.
 
     Args:

@@ -35,7 +35,7 @@ class OverlayDisk:
         self._changed: dict[str, _Content | None] = {}
         self._made_dirs: set[str] = set()
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> "OverlayFile":
+    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> OverlayFile:
         known = self.exists(path)
         if known and create and exclusive:
             raise FileExistsError(path)
@@ -55,7 +55,7 @@ class OverlayDisk:
             return self.open(path)
         return self._below.open_readonly(path)
 
-    def closed(self, path: str, content: "_Content") -> None:
+    def closed(self, path: str, content: _Content) -> None:
         """Release one handle. After the last, an unchanged file is dropped from the overlay."""
         content.handles -= 1
         if not content.handles:

@@ -81,15 +81,15 @@ def resolved(arguments: Sequence[str]) -> list[str]:
     return [(sys.platform == "win32" and shutil.which(arguments[0])) or arguments[0], *arguments[1:]]
 
 
-def ask_to_stop(process: "Popen[bytes]") -> None:
+def ask_to_stop(process: Popen[bytes]) -> None:
     """Ask a process of OWN_GROUP to shut down cleanly. On Windows that takes a shared console."""
     try:
         process.send_signal(getattr(signal, "CTRL_BREAK_EVENT", signal.SIGTERM))
-    except (OSError, SystemError):  # Python 3.11 raises the second if Ctrl-Break cannot be sent
+    except OSError, SystemError:  # Python 3.11 raises the second if Ctrl-Break cannot be sent
         process.kill()
 
 
-def stop_group(process: "Popen[bytes]", *, is_kill: bool) -> None:
+def stop_group(process: Popen[bytes], *, is_kill: bool) -> None:
     """Send SIGTERM or SIGKILL to a process of OWN_GROUP and its descendants; on Windows, to it alone."""
     if sys.platform != "win32":
         with suppress(ProcessLookupError, PermissionError):
@@ -100,7 +100,7 @@ def stop_group(process: "Popen[bytes]", *, is_kill: bool) -> None:
         ask_to_stop(process)
 
 
-def forward_signal(process: "Popen[bytes]", number: int) -> None:
+def forward_signal(process: Popen[bytes], number: int) -> None:
     """Pass a signal on to a child in this process's group, unless the terminal has sent it to both."""
     if sys.platform == "win32":
         return
@@ -112,7 +112,7 @@ def forward_signal(process: "Popen[bytes]", number: int) -> None:
 
 
 @contextmanager
-def killed_with_descendants(process: "Popen[bytes]") -> Iterator[None]:
+def killed_with_descendants(process: Popen[bytes]) -> Iterator[None]:
     """Kill a process of OWN_GROUP and its descendants if it outlives the block or this process."""
     if sys.platform == "win32":
         job = windows.Job(process.pid)

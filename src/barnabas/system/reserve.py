@@ -41,10 +41,10 @@ class Room(NamedTuple):
         return Room(self.size_bytes // 4, self.inodes // 4)
 
     def at_most(self, other: Room) -> Room:
-        return Room(*map(min, self, other))
+        return Room(*map(min, self, other, strict=True))
 
     def at_least(self, other: Room) -> Room:
-        return Room(*map(max, self, other))
+        return Room(*map(max, self, other, strict=True))
 
     def covers(self, other: Room) -> bool:
         return self.at_least(other) == self

@@ -189,7 +189,7 @@ def is_connected(channel: socket.socket) -> bool:
         if sys.platform == "win32":  # the pair is TCP, whose sends do not show that
             return not select.select([channel], [], [], 0)[0] or bool(channel.recv(1, socket.MSG_PEEK))
         channel.send(b"", NO_SIGPIPE)
-    except (OSError, ValueError):  # the second if this one is closed
+    except OSError, ValueError:  # the second if this one is closed
         return False
     return True
 

@@ -55,5 +55,5 @@ def kernel_version(release: str) -> tuple[int, int]:
     numbers = release.split("-", 1)[0].split(".")
     try:
         return int(numbers[0]), int(numbers[1])
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return 0, 0

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from barnabas.system.disk import Disk, DiskFile
@@ -29,7 +29,6 @@ _SHARING_WAIT_S: Final = 5.0
 """How long another process, such as a virus scanner, may have a file open before a call on it fails."""
 _RETRY_S: Final = 0.02
 _COPY_BYTES: Final = 1024 * 1024
-_Result = TypeVar("_Result")
 
 
 def extended_path(path: str, cwd: Callable[[], str] = os.getcwd) -> str:
@@ -173,7 +172,7 @@ class WindowsDisk:
                 file.at = target + file.at[len(source) :]
                 self._index(file)
 
-    def _retrying(self, change: Callable[..., _Result], *paths: str) -> _Result:
+    def _retrying[Result](self, change: Callable[..., Result], *paths: str) -> Result:
         for _ in range(int(_SHARING_WAIT_S / _RETRY_S)):
             try:
                 return change(*paths)

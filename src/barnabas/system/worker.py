@@ -144,7 +144,7 @@ class WorkerPool:
         if thread := start_thread(partial(self._run, self._queue), name):
             self._threads.append(thread)
 
-    def _run(self, jobs: "queue.SimpleQueue[tuple[Work, Done] | None]") -> None:
+    def _run(self, jobs: queue.SimpleQueue[tuple[Work, Done] | None]) -> None:
         while (item := jobs.get()) is not None:
             self._execute(*item)
 

@@ -96,7 +96,7 @@ def _from_json(name: str, value: object) -> Any:
         return {key: _from_json(name, one) for key, one in value.items()}
     try:
         return base64.b64decode(value[_BYTES_KEY], validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ValueError(f"{name} has a {_BYTES_KEY} that is not valid base64") from None
 
 

@@ -166,5 +166,5 @@ def parse_event(line: str | bytes) -> Event:
             fields[name] = tuple((first, second) for first, second in fields[name])
         fields["offsets"] = tuple(fields.get("offsets", ()))
         return Event(**fields)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return Event(kind="truncated")

@@ -161,7 +161,7 @@ def why_stuck(
     try:
         with connect() as client:
             diagnosis = diagnose(_collector(client, nodes).collect(group, topics=topics), 0)
-    except (ClientError, RuntimeError):
+    except ClientError, RuntimeError:
         return []
     return [line if line.isprintable() else repr(line) for line in diagnosis.lines()]
 

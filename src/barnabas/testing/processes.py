@@ -16,14 +16,12 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from barnabas.system import processes
 from barnabas.system.child_process import Process, start_module
 from barnabas.system.interpreter import IS_BUNDLE, python_command
 from barnabas.system.sockets import NO_SIGPIPE, channel_pair, is_connected, pass_socket
-
-Result = TypeVar("Result")
 
 TIMEOUT_S: Final = 30.0
 
@@ -50,7 +48,7 @@ def sleep(seconds: float) -> None:
         raise InterruptedError("cancelled")
 
 
-async def in_thread(wait: Callable[[], Result]) -> Result:
+async def in_thread[Result](wait: Callable[[], Result]) -> Result:
     """Run a blocking function in a new thread and await its result.
 
     If the awaiting task is cancelled, the function's next call of this module's `sleep` raises.

@@ -185,7 +185,7 @@ class Proxy:
                         _Relay(client, server, self._name, self._calls, self.requests).run()
                 finally:
                     self._sockets.difference_update((client, server))
-        except (OSError, UnicodeError):  # the second is for a host name that is not valid
+        except OSError, UnicodeError:  # the second is for a host name that is not valid
             self._calls.note_unreachable(self._name)
         finally:
             self._slots.release()

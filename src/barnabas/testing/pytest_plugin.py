@@ -210,7 +210,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any]:
     """Stop the services and proxies that a fixture started when that fixture is torn down.
 
     A service thus stops before the teardown of the fixtures that it depends on, such as a database.
@@ -260,7 +260,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any]:
     """After a test, restart the session broker if it is down, and clear its faults.
 
     This happens before the test's other fixtures are torn down. If `reset_after_test` is set, the broker's
@@ -274,7 +274,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     report = (yield).get_result()
     # A marker on a class or module may well cover tests that need no broker.
     is_marked = any(marker.name == "barnabas" for marker in item.own_markers)
@@ -294,7 +294,7 @@ def _reports(item: pytest.Item) -> Iterator[tuple[str, str]]:
 
 
 @pytest.hookimpl(optionalhook=True, hookwrapper=True)
-def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> Generator[None, Any, None]:
+def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> Generator[None, Any]:
     """Print the brokers' failure reports shortly before a test reaches its pytest-timeout limit.
 
     This is done only for pytest-timeout's `thread` method, which ends the whole process at the limit.
@@ -313,7 +313,7 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> Generator[None
 
 
 @pytest.hookimpl(optionalhook=True, hookwrapper=True)
-def pytest_timeout_cancel_timer(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_timeout_cancel_timer(item: pytest.Item) -> Generator[None, Any]:
     for timer in vars(item).pop("_barnabas_timers", ()):
         timer.cancel()
     yield

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.metadata.image import MetadataImage
@@ -15,8 +15,6 @@ from barnabas.protocol.structures import Struct
 if TYPE_CHECKING:
     from barnabas.net.contracts import ClientConnection
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
@@ -69,7 +67,7 @@ def groups_in(root: Struct) -> set[str]:
     return {one.group_id for one in structs(root) if hasattr(one, "group_id")}
 
 
-def keep(recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_MAX) -> None:
+def keep[Key, Value](recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_MAX) -> None:
     recent.pop(key, None)
     recent[key] = value
     if len(recent) > limit:

@@ -45,7 +45,7 @@ def value_hash(value: bytes | None) -> str:
     try:
         is_object = len(value) <= _VALUE_BYTES_MAX and value.lstrip().startswith(b"{")
         fields = "".join(_fields(json.loads(value))) if is_object else ""
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = ""
     return short_hash(value) + (fields if len(fields) <= _FIELDS_CHARS_MAX else "")
 

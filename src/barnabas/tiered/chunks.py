@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from barnabas.base.errors import DecodeError
 from barnabas.protocol.checksum import crc32c
@@ -29,10 +29,8 @@ CHUNK_BYTES: Final = 4 * 1024 * 1024
 _INDEX_INTERVAL_BYTES: Final = 4096
 _BATCHES_PER_GIL_RELEASE: Final = 256
 
-T = TypeVar("T")
 
-
-def _releasing_gil(batches: Iterable[T]) -> Iterator[T]:
+def _releasing_gil[T](batches: Iterable[T]) -> Iterator[T]:
     """Yield the batches, releasing the GIL regularly so that the event loop need not wait 5 ms for it."""
     for number, batch in enumerate(batches, 1):
         yield batch

@@ -31,7 +31,7 @@ def read_purges(disk: Disk, directory: str) -> dict[tuple[bytes, int], int] | No
             return None  # even a file without entries has a header
         rows = [line.split() for line in lines or ()]
         return {(uuid_from_text(topic_id), int(number)): int(offset) for topic_id, number, offset in rows}
-    except (CheckpointError, ValueError):
+    except CheckpointError, ValueError:
         return None
 
 

@@ -13,7 +13,6 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from barnabas.base.errors import ApiError
 from barnabas.storage.batch_reader import CorruptBatchError
@@ -28,7 +27,6 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 _INHERITED = -2
 
@@ -119,7 +117,7 @@ class PartitionTask:
         if self.is_outdated or not self.is_online():
             raise _InterruptedError
 
-    def _call(self, work: Callable[[], T]) -> Steps[T]:
+    def _call[T](self, work: Callable[[], T]) -> Steps[T]:
         self._check()
         result = yield from in_thread(work)
         self._check()

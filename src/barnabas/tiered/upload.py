@@ -130,7 +130,7 @@ def _put_snapshot(objects: PartitionObjects, segment: RemoteSegment, name: str, 
     try:
         content = bytes(read_entries(disk, path))
         snapshots.decode(content)
-    except (FileNotFoundError, snapshots.SnapshotError):
+    except FileNotFoundError, snapshots.SnapshotError:
         return -1
     objects.put(segment, name, content)
     return crc32c(content, 0)

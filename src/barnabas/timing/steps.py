@@ -9,18 +9,15 @@ exactly like a plain call.
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from barnabas.base.limits import STEP_US
 from barnabas.system.worker import RunBlocking, run_inline
 
-T = TypeVar("T")
-Item = TypeVar("Item")
-
 Wait = Callable[["StepRunner", Callable[[Any], None]], object]
 """Starts something and calls its second argument, at once or later, with the value to resume with."""
 
-Steps = Generator[Wait | None, Any, T]
+type Steps[T] = Generator[Wait | None, Any, T]
 
 _Queue = deque[tuple[Steps[object], object]]
 """Generators, each with the value to resume it with."""
@@ -31,7 +28,7 @@ def wait_for(start: Callable[[Callable[[Any], None]], object]) -> Steps[Any]:
     return (yield lambda _, resume: start(resume))
 
 
-def gather(
+def gather[Item](
     keys: Iterable[Item], start: Callable[[Item, Callable[[Any], None]], object]
 ) -> Steps[dict[Item, Any]]:
     """Call `start(key, callback)` for each distinct key, wait for all, and return a dict of the results.
@@ -62,7 +59,7 @@ def next_iteration() -> Steps[None]:
     yield lambda runner, resume: runner.call_soon(partial(resume, None))
 
 
-def in_thread(work: Callable[[], T]) -> Steps[T]:
+def in_thread[T](work: Callable[[], T]) -> Steps[T]:
     """Run `work` on a worker thread, or inline if none can start; return its result or raise its error."""
     results: list[T] = []
     errors: list[Exception] = []
@@ -81,7 +78,9 @@ def in_thread(work: Callable[[], T]) -> Steps[T]:
     return results.pop()
 
 
-def map_in_steps(function: Callable[[Item], T], items: Sequence[Item], run: int = 1) -> Steps[list[T]]:
+def map_in_steps[Item, T](
+    function: Callable[[Item], T], items: Sequence[Item], run: int = 1
+) -> Steps[list[T]]:
     """Map `function` over `items`, yielding after each `run`. A yield costs about a microsecond."""
     results: list[T] = []
     for start in range(0, len(items), run):

@@ -29,9 +29,9 @@ class Timer:
     __slots__ = ("_bucket", "_next", "_previous", "deadline_ms")
 
     # The links stay unset until the timer is scheduled: that costs nothing, and misuse raises.
-    _bucket: "_Bucket | None"
-    _next: "Timer"
-    _previous: "Timer"
+    _bucket: _Bucket | None
+    _next: Timer
+    _previous: Timer
 
     def __init__(self, deadline_ms: int) -> None:
         self.deadline_ms = deadline_ms
@@ -74,7 +74,7 @@ class _Bucket(Timer):
 
     __slots__ = ("earliest_ms", "level", "slot_bit", "wheel")
 
-    def __init__(self, wheel: "TimerWheel", level: "_Level | None", slot: int) -> None:
+    def __init__(self, wheel: TimerWheel, level: _Level | None, slot: int) -> None:
         self.wheel = wheel
         self.level = level
         self.slot_bit = 1 << slot
@@ -129,7 +129,7 @@ class _Level:
 
     __slots__ = ("buckets", "occupied", "tick", "tick_ms")
 
-    def __init__(self, wheel: "TimerWheel", tick_ms: int, now_ms: int) -> None:
+    def __init__(self, wheel: TimerWheel, tick_ms: int, now_ms: int) -> None:
         self.tick_ms = tick_ms
         self.tick = now_ms // tick_ms
         self.occupied = 0

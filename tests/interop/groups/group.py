@@ -128,7 +128,7 @@ class Group:
         ]  # fmt: skip
         self._lock = threading.Lock()
 
-    def __enter__(self) -> "Group":
+    def __enter__(self) -> Group:
         return self
 
     def __exit__(

@@ -148,7 +148,7 @@ class ScenarioClient(RecordingClient):
         asked: str = "",
         *,
         timed: bool = False,
-        meanwhile: Callable[["ScenarioClient"], None] | None = None,
+        meanwhile: Callable[[ScenarioClient], None] | None = None,
     ) -> m.FetchResponse | None:
         """Send a request and record the exchange; None if the broker closed the connection.
 
@@ -181,7 +181,7 @@ class ScenarioClient(RecordingClient):
         version: int,
         *parts: Part,
         timed: bool = False,
-        meanwhile: Callable[["ScenarioClient"], None] | None = None,
+        meanwhile: Callable[[ScenarioClient], None] | None = None,
         **fields: Any,
     ) -> m.FetchResponse | None:
         """Fetch without a session, unless the fields name one."""
@@ -189,7 +189,7 @@ class ScenarioClient(RecordingClient):
         return self.send(version, request, timed=timed, meanwhile=meanwhile)
 
     @contextlib.contextmanager
-    def _meanwhile(self, act: Callable[["ScenarioClient"], None]) -> Iterator[None]:
+    def _meanwhile(self, act: Callable[[ScenarioClient], None]) -> Iterator[None]:
         other = ScenarioClient(self.port)
         timer = threading.Timer(MEANWHILE_S, act, (other,))
         timer.start()
@@ -212,7 +212,7 @@ class ScenarioClient(RecordingClient):
         version: int,
         *parts: Part,
         timed: bool = False,
-        meanwhile: Callable[["ScenarioClient"], None] | None = None,
+        meanwhile: Callable[[ScenarioClient], None] | None = None,
         **fields: Any,
     ) -> m.FetchResponse | None:
         """Continue the session, with what changed in it; its epoch moves on."""

@@ -67,7 +67,6 @@ def write_logs(directory: Path, archive: Path = ARCHIVE) -> None:
 def unpack_logs(directory: Path, archive: Path = ARCHIVE) -> Path:
     """Extract the logs into a private data directory and return it."""
     with tarfile.open(archive) as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         tar.extractall(directory)
     return directory / "data"
 

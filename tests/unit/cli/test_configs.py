@@ -26,7 +26,7 @@ class FakeCluster:
         self.asked: list[tuple[str, int, Any]] = []
         self.retry = cluster_module.Retry(1.0, sleep=lambda seconds: None, now_s=lambda: 0.0)
 
-    def __enter__(self) -> "FakeCluster":
+    def __enter__(self) -> FakeCluster:
         return self
 
     def __exit__(self, *exc: object) -> None:

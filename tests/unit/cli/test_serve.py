@@ -25,7 +25,7 @@ class StartError(Exception):
 class FakeBroker:
     """Records its settings and stop calls; `run` sends `signals` to this process."""
 
-    last: ClassVar["FakeBroker"]
+    last: ClassVar[FakeBroker]
     failure: ClassVar[str | None] = None
     clean: ClassVar[bool] = True
     signals: ClassVar[tuple[int, ...]] = ()

@@ -67,7 +67,7 @@ class OneFetch:
             offline=(),
         )
 
-    def connection(self, node_id: int) -> "OneFetch":
+    def connection(self, node_id: int) -> OneFetch:
         return self
 
     def version_of(self, api_key: int) -> int:
@@ -103,7 +103,7 @@ class OneFetch:
 
 
 def consumer_of(
-    records: bytes, *, at: int = 0, aborted: "list[tuple[int, int]] | None" = None, **options: Any
+    records: bytes, *, at: int = 0, aborted: list[tuple[int, int]] | None = None, **options: Any
 ) -> Consumer:
     return Consumer(OneFetch((0, records, aborted or [])), "t", {0: at}, **options)  # type: ignore[arg-type]
 

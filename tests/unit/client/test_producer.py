@@ -57,7 +57,7 @@ class ScriptedCluster:
     def leader_of(self, topic: str, partition: int) -> PartitionInfo:
         return TOPIC.partitions[partition]
 
-    def connection(self, node_id: int) -> "ScriptedCluster":
+    def connection(self, node_id: int) -> ScriptedCluster:
         return self
 
     def drop(self, node_id: int) -> None:

@@ -22,11 +22,11 @@ class Time:
         return Retry(timeout_s, sleep=self.sleep, now_s=lambda: self.now)
 
 
-def failing(times: int, error: ClientError) -> "list[ClientError | str]":
+def failing(times: int, error: ClientError) -> list[ClientError | str]:
     return [error] * times + ["done"]
 
 
-def attempt_of(script: "list[ClientError | str]"):
+def attempt_of(script: list[ClientError | str]):
     def attempt() -> str:
         step = script.pop(0)
         if isinstance(step, ClientError):

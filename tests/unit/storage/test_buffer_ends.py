@@ -110,7 +110,9 @@ def test_passing_over_batches_ends_after_the_batch_that_is_cut(file):
 
 def test_the_extension_passes_over_batches_wherever_its_own_buffer_ends(tmp_path):
     (path := tmp_path / "0.log").touch()
-    rest = b"".join((1 + header.base_offset).to_bytes(8) + one[8:] for header, one in zip(HEADERS, BATCHES, strict=True))
+    rest = b"".join(
+        (1 + header.base_offset).to_bytes(8) + one[8:] for header, one in zip(HEADERS, BATCHES, strict=True)
+    )
     with closing(OsDisk().open(str(path))) as file:
         for inside in range(SIZE, -1, -1):
             first = empty_batch(0, 0, 0, padding=verifier.PIECE_BYTES - HEADER_BYTES - inside)

@@ -11,7 +11,7 @@ from barnabas.cli import options
 from barnabas.cli.command_config import override_properties, read_command_config
 from barnabas.cli.container.links import TOOLS
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK
-from barnabas.cli.options import Bootstrap, BootstrapServers, Command, KeyValue
+from barnabas.cli.options import Bootstrap, BootstrapServers, KeyValue
 from barnabas.cli.output import print_error, print_notice, print_warning
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
@@ -62,7 +62,9 @@ class Script(click.Command):
         return super().invoke(ctx)
 
 
-def single_option(*names: str, **attributes: Any) -> Callable[[Command], Command]:
+def single_option[Command: Callable[..., Any]](
+    *names: str, **attributes: Any
+) -> Callable[[Command], Command]:
     """Add an option that is refused if it is repeated, where click would use only its last value."""
     return click.option(*names, multiple=True, callback=_only_value, **attributes)
 
@@ -73,11 +75,11 @@ def _only_value(_context: click.Context, _option: click.Parameter, values: tuple
     return values[0] if values else None
 
 
-def servers_option(*names: str) -> Callable[[Command], Command]:
+def servers_option[Command: Callable[..., Any]](*names: str) -> Callable[[Command], Command]:
     return single_option(*names, "servers", type=BootstrapServers(), required=True)
 
 
-def config_option(*names: str) -> Callable[[Command], Command]:
+def config_option[Command: Callable[..., Any]](*names: str) -> Callable[[Command], Command]:
     """Add our --command-config under these names."""
 
     def read(context: click.Context, option: click.Parameter, paths: tuple[str, ...]) -> None:
@@ -88,7 +90,9 @@ def config_option(*names: str) -> Callable[[Command], Command]:
     )
 
 
-def property_option(name: str, applied: Collection[str]) -> Callable[[Command], Command]:
+def property_option[Command: Callable[..., Any]](
+    name: str, applied: Collection[str]
+) -> Callable[[Command], Command]:
     """Add an option for client properties. The command gets those that are `applied`, as `settings`."""
 
     def read(context: click.Context, _: click.Parameter, pairs: Iterable[tuple[str, str]]) -> dict[str, str]:

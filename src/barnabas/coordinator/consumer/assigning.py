@@ -8,7 +8,7 @@ That input must be immutable or a copy, because the group changes while the thre
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from barnabas.base.limits import INLINE_ASSIGNMENT_SIZE_MAX, PENDING_ASSIGNMENTS_SIZE_MAX
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
@@ -16,8 +16,6 @@ from barnabas.coordinator.assignors.assignor import ASSIGNORS
 from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.timing.steps import Steps, in_thread
-
-Targets = TypeVar("Targets")
 
 _KEEP_MS: Final = 600_000
 """How long an unused result is kept."""
@@ -58,7 +56,7 @@ class Assigner:
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
         return self.run(group_id, work, size, keep=keep)
 
-    def run(
+    def run[Targets](
         self, group_id: str, work: partial[Targets], size: int, inputs: object = None, *, keep: bool = False
     ) -> Targets | None:
         """Return the target assignments that `work` computes, or None if they are not ready yet.

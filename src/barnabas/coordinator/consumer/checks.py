@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.consumer.epoch_group import EpochGroup, Member
+from barnabas.coordinator.consumer.epoch_group import EpochGroup
 from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import (
     LEAVE_EPOCH,
@@ -133,7 +133,9 @@ def check_released(existing: EpochMember, member_id: str, instance_id: str) -> N
         )
 
 
-def known_static_member(group: EpochGroup[Member, Any], member_id: str, instance_id: str) -> Member:
+def known_static_member[Member: EpochMember](
+    group: EpochGroup[Member, Any], member_id: str, instance_id: str
+) -> Member:
     """Return an instance id's member; raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if not `member_id`."""
     member = group.static_member(instance_id)
     if member is None:

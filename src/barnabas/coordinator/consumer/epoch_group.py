@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from enum import Enum
-from typing import Any, ClassVar, Final, Generic, TypeVar
+from typing import Any, ClassVar, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.consumer.member import EpochMember
@@ -18,9 +18,6 @@ FIRST_EPOCH: Final = 1
 """The epoch of a group without records; the first member bumps it to 2."""
 
 NO_EPOCH: Final = -1
-
-Member = TypeVar("Member", bound=EpochMember)
-Target = TypeVar("Target")
 
 
 class ConsumerGroupState(Enum):
@@ -36,7 +33,7 @@ class ConsumerGroupState(Enum):
     DEAD = "Dead"
 
 
-class EpochGroup(ABC, Generic[Member, Target]):
+class EpochGroup[Member: EpochMember, Target](ABC):
     """The state that both group types replay, and their common part of the `Group` interface.
 
     Attributes:
@@ -165,7 +162,7 @@ class EpochGroup(ABC, Generic[Member, Target]):
             f"Member epoch {member_epoch} is wrong: the member is at epoch {member.member_epoch}.",
         )
 
-    def check_offset_delete(self) -> None:
+    def check_offset_delete(self) -> None:  # noqa: B027
         """Do nothing: the offsets of unsubscribed topics can be deleted at any time."""
 
     def check_delete(self) -> None:

@@ -13,7 +13,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.removals import Removal
@@ -30,10 +30,8 @@ JOIN: Final = "consumer join"
 SYNC: Final = "consumer sync"
 _MEMBER_TIMERS: Final = (SESSION, REBALANCE, JOIN, SYNC)
 
-Kind = TypeVar("Kind", bound=EpochGroup[Any, Any])
 
-
-class EpochGroups(ABC, Generic[Kind]):
+class EpochGroups[Kind: EpochGroup[Any, Any]](ABC):
     """The groups of class `kind` among a shard's `groups`, with their members' timeouts."""
 
     __slots__ = ("_kind", "context", "groups")

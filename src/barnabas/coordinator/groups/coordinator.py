@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
@@ -35,8 +35,6 @@ from barnabas.system.cold_reads import ColdReads
 from barnabas.timing.timer_wheel import TimerWheel
 
 _log = logging.getLogger(__name__)
-
-Response = TypeVar("Response")
 
 
 class GroupCoordinator:
@@ -133,7 +131,7 @@ class GroupCoordinator:
 
     # Requests
 
-    def write(
+    def write[Response](
         self,
         group_id: str,
         operation: Callable[[GroupShard, int], Outcome[Response]],
@@ -147,7 +145,7 @@ class GroupCoordinator:
         """
         self.runtime.write(group_id, operation, reply, failed)
 
-    def read(
+    def read[Response](
         self,
         group_id: str,
         operation: Callable[[GroupShard, int], Response],

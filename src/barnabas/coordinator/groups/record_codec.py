@@ -128,5 +128,5 @@ def _decode_offset_commit(key: bytes, value: bytes) -> CoordinatorRecord | None:
             ),
             VALUE_VERSION,
         )
-    except (error, UnicodeDecodeError):
+    except error, UnicodeDecodeError:
         return None

@@ -8,7 +8,7 @@ record then creates a simple group.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.model.group import OffsetCommitCheck
@@ -29,7 +29,6 @@ _LATEST_MS: Final = 2**63 - 1
 _FIRST_WITH_GROUP_ID_NOT_FOUND: Final = 9
 _FIRST_TXN_WITH_GROUP_ERRORS: Final = 6
 
-_Result = TypeVar("_Result")
 
 if TYPE_CHECKING:
     RequestTopic = (
@@ -161,7 +160,7 @@ class _Commit:
         self._check = check
         self.records: list[CoordinatorRecord] = []
 
-    def add(self, topic: RequestTopic, result: Callable[..., _Result]) -> list[_Result]:
+    def add[Result](self, topic: RequestTopic, result: Callable[..., Result]) -> list[Result]:
         """Add a record for each partition that may be committed; return every partition's response entry.
 
         Args:

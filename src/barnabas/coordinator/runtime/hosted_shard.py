@@ -12,7 +12,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Mapping
 from enum import Enum
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.runtime.log_loader import LogLoader
@@ -24,7 +24,6 @@ from barnabas.replica.partition_state import PartitionState
 
 _log = logging.getLogger(__name__)
 
-ShardT = TypeVar("ShardT", bound=Shard)
 
 Committed = Callable[[ApiError | None], None]
 """Called with None when an append is committed, or with the error."""
@@ -63,7 +62,7 @@ class SharedBatch:
         self.follows: list[Committed] = []
 
 
-class HostedShard(Generic[ShardT]):
+class HostedShard[ShardT: Shard]:
     """One partition's coordinator state machine, with its load state, timers and pending appends.
 
     Attributes:

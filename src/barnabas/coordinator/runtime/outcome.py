@@ -13,15 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.runtime.commit_waits import CommitWaits
 from barnabas.protocol.structures import Message
 
-Response = TypeVar("Response")
-
-Reply = Callable[[Response], None]
+type Reply[Response] = Callable[[Response], None]
 """The callback for a deferred response; called at most once."""
 
 
@@ -38,7 +36,7 @@ class CoordinatorRecord:
 
 
 @dataclass(slots=True, kw_only=True)  # one per request; not frozen for the same reason
-class Outcome(Generic[Response]):
+class Outcome[Response]:
     """The records to append and the response to send.
 
     Attributes:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
@@ -43,8 +43,6 @@ from barnabas.timing.timer_wheel import TimerWheel
 
 _log = logging.getLogger(__name__)
 
-ShardT = TypeVar("ShardT", bound=Shard)
-Response = TypeVar("Response")
 
 _ACTIVE, _INITIAL = ShardState.ACTIVE, ShardState.INITIAL
 
@@ -82,7 +80,7 @@ class RuntimeStatistics:
     timers: int
 
 
-class CoordinatorRuntime(Generic[ShardT]):
+class CoordinatorRuntime[ShardT: Shard]:
     """Runs one state machine (shard) per led partition of an internal topic, on the event loop's thread.
 
     Args:
@@ -166,7 +164,7 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     # Requests
 
-    def write(
+    def write[Response](
         self,
         key: str,
         operation: Callable[[ShardT, int], Outcome[Response]],
@@ -186,7 +184,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             return
         self._run_when_writable(self._run, hosted, operation, reply, failed)
 
-    def read(
+    def read[Response](
         self,
         key: str,
         operation: Callable[[ShardT, int], Response],

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from barnabas.coordinator.consumer.member import LEAVE_EPOCH, STATIC_LEAVE_EPOCH, EpochMember, MemberState
 from barnabas.coordinator.runtime.copies import replace
 from barnabas.protocol import messages
-
-T = TypeVar("T")
 
 Task = tuple[str, int]
 """A subtopology id and a partition."""
@@ -52,10 +50,10 @@ class Tasks(NamedTuple):
         return len(self.active) + len(self.standby) + len(self.warmup)
 
     def overlaps(self, other: Tasks) -> bool:
-        return not all(map(frozenset.isdisjoint, self, other))
+        return not all(map(frozenset.isdisjoint, self, other, strict=True))
 
     def is_within(self, other: Tasks) -> bool:
-        return all(map(frozenset.issubset, self, other))
+        return all(map(frozenset.issubset, self, other, strict=True))
 
 
 NO_TASKS: Final = Tasks()
@@ -75,7 +73,7 @@ def by_subtopology(tasks: Iterable[Task]) -> dict[str, list[int]]:
     return {name: sorted(grouped[name]) for name in sorted(grouped)}
 
 
-def task_list(task_ids: Callable[..., T], tasks: frozenset[Task]) -> list[T]:
+def task_list[T](task_ids: Callable[..., T], tasks: frozenset[Task]) -> list[T]:
     if not tasks:
         return []
     return [task_ids(subtopology_id=name, partitions=some) for name, some in by_subtopology(tasks).items()]

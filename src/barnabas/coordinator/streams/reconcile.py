@@ -43,7 +43,7 @@ def reconcile(
     has = member.assigned
     if has == target and member.state is MemberState.STABLE:
         return replace(member, member_epoch=target_epoch, previous_member_epoch=member.member_epoch)
-    wanted = Tasks(*map(frozenset.difference, target, has))
+    wanted = Tasks(*map(frozenset.difference, target, has, strict=True))
     free = Tasks(
         *(
             frozenset([task for task in tasks if _is_free(member, task, role, holders)])

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
@@ -53,7 +53,6 @@ MARKER_WAIT_MS_MAX: Final = 10_000
 
 _log = logging.getLogger(__name__)
 
-Response = TypeVar("Response")
 
 Failed = Callable[[ApiError], None]
 
@@ -411,7 +410,7 @@ class TransactionCoordinator:
 
     # Shard access
 
-    def _read(
+    def _read[Response](
         self,
         transactional_id: str,
         operation: Callable[[TransactionShard], Response],

@@ -63,7 +63,10 @@ def _outcome(reports: list[pytest.TestReport], histories: Sequence[History], *, 
 def _command(item: pytest.Item, fault: Fault) -> str:
     """Return the pytest command that replays a fault, relative to pytest's working directory."""
     # Not `item.nodeid`: with --dist loadgroup, some versions of xdist append "@" and the group to it.
-    test = item.config.cwd_relative_nodeid(f"{item.listchain()[-2].nodeid}::{item.name}")
+    classes = item.listchain()[-2].nodeid.split("::")[1:]
+    here = item.config.invocation_params.dir
+    file = item.path.relative_to(here, walk_up=True) if item.path.anchor == here.anchor else item.path
+    test = "::".join([file.as_posix(), *classes, item.name])
     roles = [f"--kafka-explore-role={text}" for text in item.config.getoption("kafka_explore_role", ())]
     return shlex.join(["pytest", test, *roles, "--kafka-fault", fault.option])
 
@@ -94,7 +97,7 @@ class Injector:
         self._verdicts: dict[str, str] = {}
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any]:
         """Count requests and inject the fault during the test body, but not in its fixtures."""
         fixtures, function = self._fixtures_of(item), getattr(item, "function", None)
         names = inspect.signature(function).parameters if function else ()
@@ -117,7 +120,7 @@ class Injector:
         return False
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self) -> Generator[None, Any]:
         vars((yield).get_result())["kafka_fault_hit"] = self.is_hit  # for the controller of xdist
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -169,7 +172,7 @@ class Rerunner(Injector):
             self._options_of(item)
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
-    def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
+    def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any]:
         """During a rerun, fail the test as soon as the recorded events make the run's result certain.
 
         This saves waiting for the test's own timeout. Helpers such as `wait_for_records` stop waiting, and
@@ -230,7 +233,7 @@ class Rerunner(Injector):
             self._begin(name, kafka)
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
-    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+    def pytest_runtest_teardown(self) -> Generator[None, Any]:
         """Remove the fault from the session broker before that broker is reseeded for the next test."""
         yield
         self._end(*self._whole_trials)

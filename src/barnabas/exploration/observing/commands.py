@@ -61,5 +61,5 @@ def parse_output(text: str) -> object:
 def _json_or_text(text: str) -> object:
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text.strip()

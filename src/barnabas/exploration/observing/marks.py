@@ -84,7 +84,7 @@ def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
         document = json.loads(value or b"")
         if isinstance(document, dict):
             value = json.dumps(_marked_json("", document, key, ids, mark)).encode()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     if not key or value == model.key:
         value = _marked_bytes(value, mark)

@@ -56,4 +56,7 @@ def table_rows(tallies: Iterable[Tally]) -> list[list[str]]:
 def table_lines(tallies: Iterable[Tally]) -> list[str]:
     rows = table_rows(tallies)
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join([kind.ljust(widths[0]), *map(str.rjust, cells, widths[1:])]) for kind, *cells in rows]
+    return [
+        "  ".join([kind.ljust(widths[0]), *map(str.rjust, cells, widths[1:], strict=True)])
+        for kind, *cells in rows
+    ]

@@ -550,7 +550,7 @@ def _has_waited(history: History) -> bool:
     return not moves or history.events[-1].time_ms - moves[-1].time_ms > _STAYED_AWAY_MS
 
 
-def _results(state: _Search, runs: list[list[Fault]], jobs: int) -> Generator[list[_Result], None, None]:
+def _results(state: _Search, runs: list[list[Fault]], jobs: int) -> Generator[list[_Result]]:
     if jobs == 1:  # a test in this process needs the main thread
         yield from map(state.examine, runs)
         return

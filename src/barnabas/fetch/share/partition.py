@@ -52,7 +52,7 @@ class ShareContext:
     config_of: Callable[[str], ShareGroupConfig]
     persist: Callable[..., None]
     records: Counter[str] = field(default_factory=Counter)
-    write_dead_letters: Callable[["SharePartition"], None] = lambda _: None
+    write_dead_letters: Callable[[SharePartition], None] = lambda _: None
 
 
 class SharePartition:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
@@ -15,8 +14,6 @@ from barnabas.handlers.request import RequestContext
 from barnabas.net.contracts import has_socket
 from barnabas.protocol.messages import Message
 from barnabas.security.resources import Operation, Resource
-
-Response = TypeVar("Response", bound=Message)
 
 _IPV6_GROUPS = 8
 
@@ -74,7 +71,7 @@ def respond_once(
     return respond
 
 
-def write(
+def write[Response: Message](
     context: RequestContext,
     group_id: str,
     operation: Callable[[GroupShard, int], Outcome[Response]],

@@ -1,9 +1,9 @@
 """Carries one request to a dispatcher without a socket: the content of an Envelope, or a simulated one."""
 
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from barnabas.handlers.dispatch import Dispatcher
-from barnabas.handlers.services import NodeServices
 from barnabas.net.contracts import ClientConnection, Part
 
 
@@ -23,7 +23,7 @@ class MemoryConnection(ClientConnection):
         self.requests_in_flight = 1
         self._on_response = on_response
 
-    def deliver(self, dispatcher: Dispatcher[NodeServices], frame: bytes) -> None:
+    def deliver(self, dispatcher: Dispatcher[Any], frame: bytes) -> None:
         """Serve a request frame, given without its length; raises ProtocolError for a malformed one."""
         dispatcher.request_received(self, memoryview(bytearray(frame)))
 

@@ -1,6 +1,7 @@
 """What handlers may use on a controller that has no broker of its own."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.controller import Controller
@@ -19,7 +20,7 @@ class ControllerServices(NodeServices):
     controller: Controller
     members: Membership
     feed: MetadataFeed
-    forwarded: Dispatcher[NodeServices]
+    forwarded: Dispatcher[Any]
 
     def connection_gone(self, connection: ClientConnection) -> None:
         self.feed.cancel(connection)

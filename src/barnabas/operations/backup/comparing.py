@@ -102,6 +102,6 @@ def _group_ids(keys: set[bytes]) -> Iterator[str]:
     for encoded in keys:
         try:
             key: Any = codec.decode(encoded, None).key
-        except (DecodeError, UnknownRecordError):
+        except DecodeError, UnknownRecordError:
             continue  # the coordinator skips it too
         yield key.group if hasattr(key, "group") else key.group_id

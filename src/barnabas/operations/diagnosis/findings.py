@@ -119,7 +119,7 @@ class Diagnosis:
     def problems(self) -> list[Finding]:
         return [finding for finding in self.findings if finding.severity is Severity.PROBLEM]
 
-    def with_records(self, shown: Callable[[ConsumedRecord], ConsumedRecord]) -> "Diagnosis":
+    def with_records(self, shown: Callable[[ConsumedRecord], ConsumedRecord]) -> Diagnosis:
         """Return the diagnosis with `shown` applied to each record of its findings."""
         findings = [
             replace(

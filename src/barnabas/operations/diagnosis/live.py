@@ -66,7 +66,7 @@ class LiveSource:
         for node_id, path in list(self._sockets.items()):
             try:
                 results[node_id] = ask(path, command, arguments, timeout_s=_SOCKET_TIMEOUT_S)
-            except (NoBrokerError, CommandError):
+            except NoBrokerError, CommandError:
                 del self._sockets[node_id]
         return results
 

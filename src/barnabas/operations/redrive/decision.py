@@ -314,5 +314,5 @@ def _fields_conflict(written: bytes | None, stored: bytes | None) -> bool:
 def _json(data: bytes | None) -> object:
     try:
         return json.loads(data or b"")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

@@ -155,7 +155,7 @@ class Ranges:
         }
 
     @classmethod
-    def from_steps(cls, steps: Mapping[str, Iterable[int]], prefix: str = "") -> "Ranges":
+    def from_steps(cls, steps: Mapping[str, Iterable[int]], prefix: str = "") -> Ranges:
         bounds = {
             route if route.startswith(("~", "^")) else prefix + route: list(accumulate(map(int, one)))
             for route, one in steps.items()
@@ -244,7 +244,7 @@ def is_progress(metadata: str) -> bool:
     try:
         if not metadata.startswith("{"):
             metadata = zlib.decompressobj().decompress(base64.b85decode(metadata), _PLAIN_CHARS_MAX).decode()
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         return False
     return all(f'"{name}":' in metadata for name in ("writer", "topic_id", "sent"))
 

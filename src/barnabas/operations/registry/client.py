@@ -58,7 +58,7 @@ class RegistryClient:
             if status == 200:
                 return document
             raise RegistryError(member(document, "error_code", int), member(document, "message", str) + hint)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             reason = f"{self._address} responded with HTTP {status}, but not as a schema registry{hint}"
             raise RegistryError(Code.INTERNAL, reason) from None
 

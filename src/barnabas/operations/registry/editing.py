@@ -101,6 +101,6 @@ def with_schema(data: bytes, find: Callable[[int], Parsed], style: Style = EXACT
     )
 
 
-def with_message(data: bytes, message: "LocalMessage") -> Editable:
+def with_message(data: bytes, message: LocalMessage) -> Editable:
     """Return a Protobuf message as JSON. Raises DataError."""
     return Editable(data, "json", message.decode(data, zeros=True), partial(message.encode, original=data))

@@ -6,7 +6,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from barnabas.operations.registry.errors import Code, InvalidSchemaError, RegistryError
 from barnabas.operations.registry.json_text import dump
@@ -28,10 +28,8 @@ _KINDS: Final = {
     dict: "an object",
 }
 
-Value = TypeVar("Value")
 
-
-def member(document: object, name: str, kind: type[Value], default: Value | None = None) -> Value:
+def member[Value](document: object, name: str, kind: type[Value], default: Value | None = None) -> Value:
     """Return a JSON object's field, or `default` if absent or null. Raises ValueError unless a `kind`."""
     if not isinstance(document, dict):
         raise ValueError(f'expected an object with the field "{name}"')
@@ -67,7 +65,7 @@ class Schema:
     rule_set: str = ""
 
     @classmethod
-    def from_json(cls, document: object) -> "Schema":
+    def from_json(cls, document: object) -> Schema:
         """Read the fields of a schema and ignore the others. Raises ValueError."""
         metadata, rule_set = (member(document, name, dict, {}) for name in ("metadata", "ruleSet"))
         return cls(
@@ -94,7 +92,7 @@ class Schema:
         found = json.loads(self.metadata or "{}").get("properties")
         return found if isinstance(found, dict) else {}
 
-    def numbered(self, version: int | None) -> "Schema":
+    def numbered(self, version: int | None) -> Schema:
         """Return a copy whose `confluent:version` property, if present, is `version`; None removes it."""
         if _VERSION_PROPERTY not in (properties := self.properties()):
             return self

@@ -6,7 +6,7 @@ replaced rather than changed, and readers copy any other collection before they 
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from barnabas.operations.registry import records
 from barnabas.operations.registry.errors import Code, RegistryError
@@ -31,8 +31,6 @@ Place = tuple[str, int]
 
 _KEY_VARIANTS_MAX: Final = 1000
 """Encodings tracked per key, so that one batch can delete them all. Redpanda uses a new one per change."""
-
-Key = TypeVar("Key")
 
 
 def size_bytes(change: Change | None) -> int:
@@ -173,7 +171,7 @@ class State:
                 return subject is not None and subject not in self.modes
         return False
 
-    def _set(self, table: dict[Key, Any], key: Key, change: Change | None) -> None:
+    def _set[Key](self, table: dict[Key, Any], key: Key, change: Change | None) -> None:
         self.size_bytes += size_bytes(change) - size_bytes(table.get(key))
         if change is None:
             table.pop(key, None)
@@ -268,7 +266,7 @@ class State:
         return shared if shared == "READONLY_OVERRIDE" else own or shared or "READWRITE"
 
 
-def _unlink(index: dict[Key, dict[Place, None]], key: Key, place: Place) -> None:
+def _unlink[Key](index: dict[Key, dict[Place, None]], key: Key, place: Place) -> None:
     del index[key][place]
     if not index[key]:
         del index[key]

@@ -14,7 +14,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, configs
@@ -44,8 +44,6 @@ _RELOAD_AFTER_S: Final = 3600.0
 _WARNINGS_MAX: Final = 20
 
 _log = logging.getLogger("barnabas.operations.web.metrics_process")  # the one logger of the web process
-
-Result = TypeVar("Result")
 
 
 class Store:
@@ -141,7 +139,9 @@ class Store:
         if self._warnings <= _WARNINGS_MAX:
             _log.warning("%s", text)
 
-    def write(self, cluster: Cluster, decide: Callable[[State], tuple[Result, Sequence[Change]]]) -> Result:
+    def write[Result](
+        self, cluster: Cluster, decide: Callable[[State], tuple[Result, Sequence[Change]]]
+    ) -> Result:
         """Append the changes that `decide` returns, and return its result once they are acknowledged.
 
         `decide` runs again whenever the log has changed. Its first run, which parses and compares, holds

@@ -22,7 +22,7 @@ CONCURRENT_REQUESTS_MAX = 32
 _UNAVAILABLE = 503
 
 
-def make_app(scraper: "Scraper") -> Starlette:
+def make_app(scraper: Scraper) -> Starlette:
     def metrics(request: Request) -> Response:
         try:
             content_type, body = scraper.metrics(request.headers.get("accept", ""))
@@ -58,7 +58,7 @@ def make_app(scraper: "Scraper") -> Starlette:
     )
 
 
-def _fetch_health(scraper: "Scraper") -> tuple[dict[str, object] | None, str]:
+def _fetch_health(scraper: Scraper) -> tuple[dict[str, object] | None, str]:
     try:
         return scraper.health(), ""
     except (NoBrokerError, CommandError) as error:

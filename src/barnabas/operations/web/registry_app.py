@@ -211,7 +211,7 @@ class RegistryApp:
         patient, cluster.retry = cluster.retry, Retry(0)
         try:
             return self._store.read(cluster, wait_s=0.05)
-        except (ClientError, RegistryError):
+        except ClientError, RegistryError:
             cluster.close()
             return self._store.state
         finally:

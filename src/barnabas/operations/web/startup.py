@@ -24,7 +24,7 @@ _log = logging.getLogger("barnabas.operations.web.metrics_process")
 
 def start_web(
     settings: Settings,
-    broker: "Broker",
+    broker: Broker,
     *,
     metrics: tuple[str, int] | None,
     console: tuple[str, int] | None,
@@ -89,7 +89,7 @@ def _is_loopback(host: str) -> bool:
         return False
 
 
-def _check_exposure(broker: "Broker", host: str, prefix: str, access: str) -> None:
+def _check_exposure(broker: Broker, host: str, prefix: str, access: str) -> None:
     if _is_loopback(host):
         return
     name = prefix.replace(".", " ")
@@ -102,7 +102,7 @@ def _check_exposure(broker: "Broker", host: str, prefix: str, access: str) -> No
 
 
 def _target(
-    settings: Settings, broker: "Broker", own_host: str, prefix: str, preferred: str = ""
+    settings: Settings, broker: Broker, own_host: str, prefix: str, preferred: str = ""
 ) -> dict[str, Any]:
     """Choose the broker listener that the console or registry connects to; return it as `Target` fields.
 

@@ -14,7 +14,7 @@ GS2_HEADER: Final = r"(?P<header>[ny],(?:a=(?P<authzid>[^,]*))?,)"
 
 Cancel = Callable[[], object]
 
-ClientExchange = Generator[bytes | Callable[[], object], Any, None]
+ClientExchange = Generator[bytes | Callable[[], object], Any]
 """Yields a message and receives the server's reply, or yields a blocking call and receives its result."""
 
 

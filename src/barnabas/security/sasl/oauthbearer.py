@@ -35,7 +35,7 @@ class OAuthBearerServer(ServerExchange):
         clock: the broker's, which a test may have advanced. Tokens go by the system's time, as clients do.
     """
 
-    def __init__(self, validator: "TokenValidator | UnsignedValidator", clock: "Clock") -> None:
+    def __init__(self, validator: TokenValidator | UnsignedValidator, clock: Clock) -> None:
         self._validator, self._clock = validator, clock
 
     def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:

@@ -48,7 +48,7 @@ class Scram(NamedTuple):
 
     def record(
         self, user: str, salted: bytes, salt: bytes, iterations: int
-    ) -> "messages.UserScramCredentialRecord":
+    ) -> messages.UserScramCredentialRecord:
         """Return the credential record that the server stores."""
         return messages.UserScramCredentialRecord(
             name=user,
@@ -88,7 +88,7 @@ class ScramServer(ServerExchange):
         find: Callable[[str], Any],
         nonce: str,
         secret: bytes,
-        tokens: "TokenLogins | None",
+        tokens: TokenLogins | None,
     ) -> None:
         self._tokens = tokens
         self._is_token = False

@@ -64,7 +64,7 @@ def read_lines(disk: Disk, path: str) -> list[str] | None:
     try:
         lines = content.decode("utf-8").splitlines()
         version, count, entries = lines[0], int(lines[1]), lines[2:]
-    except (UnicodeDecodeError, IndexError, ValueError):
+    except UnicodeDecodeError, IndexError, ValueError:
         raise CheckpointError(f"{path} is not a checkpoint") from None
     if version != _VERSION:
         raise CheckpointError(f"{path} has version {version!r}, only {_VERSION} is known")

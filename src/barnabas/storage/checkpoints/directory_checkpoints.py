@@ -95,7 +95,7 @@ def clean_marker_epoch(directory: LogDirectory) -> int:
     try:
         with closing(directory.disk.open_readonly(f"{directory.path}/{CLEAN_SHUTDOWN_FILE}")) as file:
             epoch = json.loads(file.read_at(0, 4096))["brokerEpoch"]
-    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+    except OSError, ValueError, LookupError, TypeError, RecursionError:
         return -1
     return epoch if type(epoch) is int and 0 <= epoch < 2**63 else -1
 

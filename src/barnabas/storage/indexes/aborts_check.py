@@ -46,7 +46,7 @@ class AbortsCheck:
             self._ended.clear()
         self._ended[producer_id] = offset
 
-    def end_segment(self) -> "SegmentAborts":
+    def end_segment(self) -> SegmentAborts:
         aborts, self._aborts = self._aborts, {}
         return SegmentAborts(aborts)
 

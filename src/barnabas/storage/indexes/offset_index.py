@@ -24,7 +24,7 @@ class OffsetIndex(SparseIndex):
         super().__init__(base_offset)
         self._positions = array("I")
 
-    def _columns(self) -> Sequence["array[int]"]:
+    def _columns(self) -> Sequence[array[int]]:
         return self._offsets, self._positions
 
     def _count_entries(self, nonzero_count: int, _file_bytes: int, /) -> int:
@@ -34,7 +34,7 @@ class OffsetIndex(SparseIndex):
         return count
 
     @classmethod
-    def made_of(cls, base_offset: int, offsets: "array[int]", positions: "array[int]") -> "OffsetIndex":
+    def made_of(cls, base_offset: int, offsets: array[int], positions: array[int]) -> OffsetIndex:
         """Return an in-memory index of these relative last offsets and positions."""
         index = cls(base_offset)
         index._offsets, index._positions, index._written = offsets, positions, -1

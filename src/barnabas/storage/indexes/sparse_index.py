@@ -30,7 +30,7 @@ class SparseIndex(ABC):
         self._written = 0  # how many entries the file has; -1 if it must be rewritten
 
     @abstractmethod
-    def _columns(self) -> Sequence["array[int]"]:
+    def _columns(self) -> Sequence[array[int]]:
         """Return the arrays in the order of an entry's fields."""
 
     @abstractmethod
@@ -110,7 +110,7 @@ class SparseIndex(ABC):
         self._written = -1
 
 
-def _swap_big_endian(values: "array[int]") -> "array[int]":
+def _swap_big_endian(values: array[int]) -> array[int]:
     if sys.byteorder == "little":
         values.byteswap()
     return values

@@ -25,7 +25,7 @@ class TimeIndex(SparseIndex):
         super().__init__(base_offset)
         self._timestamps = array("q")
 
-    def _columns(self) -> Sequence["array[int]"]:
+    def _columns(self) -> Sequence[array[int]]:
         return self._timestamps, self._offsets
 
     def _count_entries(self, nonzero_count: int, file_bytes: int, /) -> int:

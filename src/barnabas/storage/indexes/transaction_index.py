@@ -47,7 +47,7 @@ class TransactionIndex:
         self._written = 0
 
     @classmethod
-    def load(cls, disk: Disk, path: str) -> "TransactionIndex":
+    def load(cls, disk: Disk, path: str) -> TransactionIndex:
         """Read an index file, which may be missing. Raises CorruptTransactionIndexError."""
         index = cls()
         if not disk.exists(path):

@@ -313,7 +313,7 @@ class DirectoryLoading:
         self._progress.on_progress(self._progress)
 
     def find_missing(
-        self, seen: Collection[TopicPartition], all_loadings: Sequence["DirectoryLoading"]
+        self, seen: Collection[TopicPartition], all_loadings: Sequence[DirectoryLoading]
     ) -> None:
         """Keep offline the only copies that had synced records and are in none of the directories."""
         only_copy, root = self._opening.only_copy, self._directory.path

@@ -39,9 +39,7 @@ class DirectoryEvidence(NamedTuple):
     is_foreign: bool = False
 
     @classmethod
-    def read(
-        cls, directory: LogDirectory, *, logs_move: bool, is_foreign: bool = False
-    ) -> "DirectoryEvidence":
+    def read(cls, directory: LogDirectory, *, logs_move: bool, is_foreign: bool = False) -> DirectoryEvidence:
         """Read the files. Raises OSError."""
         return cls(
             directory.disk.exists(f"{directory.path}/{directory_checkpoints.CLEAN_SHUTDOWN_FILE}"),

@@ -342,7 +342,7 @@ class OpeningLog:
             if self._expected_topic_id not in (None, read_topic_id(self._disk, self.path)):
                 return 0
             epochs.load(self._disk)
-        except (CheckpointError, PartitionMetadataError):
+        except CheckpointError, PartitionMetadataError:
             return 0
         return confirmed_start(self.evidence.log_start, epochs.entries)
 

@@ -42,7 +42,7 @@ class RecoveryProgress:
         "segments_left",
     )
 
-    def __init__(self, on_progress: "Callable[[RecoveryProgress], None] | None" = None) -> None:
+    def __init__(self, on_progress: Callable[[RecoveryProgress], None] | None = None) -> None:
         self.logs_left: dict[str, int] = {}
         self.segments_left: dict[str, int] = {}
         self.bytes_to_check = 0

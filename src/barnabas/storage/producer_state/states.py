@@ -420,7 +420,7 @@ class ProducerStates:
 
     def earlier_in_steps(
         self, first_offset: int, offset: int, now_ms: int
-    ) -> tuple["ProducerStates", Steps[None]]:
+    ) -> tuple[ProducerStates, Steps[None]]:
         """Return a new ProducerStates, and steps that load into it the newest snapshot in the offset range.
 
         This prepares a truncation. Both share one set of snapshots. The steps do no I/O.
@@ -451,7 +451,7 @@ class ProducerStates:
             self.drop_snapshot(offset)
 
     def reload(
-        self, first_offset: int, log_end_offset: int, now_ms: int, prepared: "ProducerStates | None" = None
+        self, first_offset: int, log_end_offset: int, now_ms: int, prepared: ProducerStates | None = None
     ) -> None:
         """Load the newest usable snapshot in [first_offset, log_end_offset], or start empty.
 

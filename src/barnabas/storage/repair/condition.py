@@ -70,9 +70,9 @@ class Condition:
     is_busy: bool = False
     due_ms: int = 0
     pause_ms: int = 0
-    left: "list[Damage]" = field(default_factory=list)
+    left: list[Damage] = field(default_factory=list)
     is_intact: dict[Hashable, bool] = field(default_factory=dict)
-    responses: "dict[Damage, list[str]]" = field(default_factory=dict)
+    responses: dict[Damage, list[str]] = field(default_factory=dict)
     heir: int | None = None
     lost_until_ms: int = 0
     may_elect_unclean: bool = True

@@ -38,7 +38,7 @@ def elements(body: bytes, *, is_form: bool) -> Iterator[object]:
 def _json_elements(text: str) -> Iterator[object] | None:
     try:
         value = json.loads(text, parse_constant=str)  # NaN would differ from itself
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return (row for item in (value if isinstance(value, list) else [value]) for row in _unwrapped(item))
 

@@ -128,7 +128,7 @@ def _decompressed(body: bytes, bytes_max: int) -> bytes:
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(body)) as file:
             return file.read(bytes_max)
-    except (OSError, EOFError, zlib.error):
+    except OSError, EOFError, zlib.error:
         return body
 
 
@@ -163,7 +163,7 @@ class Exchanges:
             try:
                 while data and not self._problem:
                     data = frame(data)
-            except (h11.ProtocolError, ValueError):
+            except h11.ProtocolError, ValueError:
                 self._problem = _UNFRAMED
             except UnreadableError as error:
                 self._problem = str(error)

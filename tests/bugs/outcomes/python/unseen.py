@@ -116,7 +116,7 @@ def stores_then_sends():
                 database.execute(STORE, payment)
                 send(producer, "receipts", payment["id"], json.dumps({"paid": payment["amount"]}))
                 self.send_response(204)
-            except (psycopg2.Error, KafkaException):
+            except psycopg2.Error, KafkaException:
                 self.send_response(503)
             self.end_headers()
 

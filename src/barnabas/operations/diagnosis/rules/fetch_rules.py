@@ -53,7 +53,7 @@ def why_stuck(
 
 
 def _by_fetches(
-    case: Case, partition: PartitionEvidence, owner: GroupMember, stall: "_Stall"
+    case: Case, partition: PartitionEvidence, owner: GroupMember, stall: _Stall
 ) -> Finding | None:
     readers = case.readers(partition, owner)
     if not readers:

@@ -133,7 +133,7 @@ def _check_marker(disk: Disk, path: str, report: RootReport) -> None:
             fields["version"] == 0 and isinstance(fields["brokerEpoch"], int) and fields["brokerEpoch"] >= -1
         )
         report.broker_epoch = fields["brokerEpoch"] if is_right else None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         is_right = False
     if not is_right and content:  # Kafka before 3.7 left it empty
         report.findings.append(
@@ -255,7 +255,7 @@ def _check_known(disk: Disk, report: RootReport, cluster: Cluster, key: TopicPar
 def _was_deleted(disk: Disk, cluster: Cluster, path: str) -> bool:
     try:
         return read_topic_id(disk, path) in cluster.deleted_topic_ids
-    except (PartitionMetadataError, OSError):
+    except PartitionMetadataError, OSError:
         return False  # reported with the partition
 
 

@@ -70,10 +70,10 @@ class Loss:
     hidden_records: int = 0
 
     @classmethod
-    def of(cls, offsets: range) -> "Loss":
+    def of(cls, offsets: range) -> Loss:
         return cls(first_offset=offsets.start, last_offset=offsets.stop - 1, records=len(offsets))
 
-    def over(self, offsets: range) -> "Loss":
+    def over(self, offsets: range) -> Loss:
         return replace(Loss.of(offsets), size_bytes=self.size_bytes, hidden_records=self.hidden_records)
 
     @property

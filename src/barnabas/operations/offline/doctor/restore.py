@@ -76,7 +76,7 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
             if is_tiered := found.cluster.log_config(key.topic, ()).remote_storage_enable:
                 ends.append(_try_with_tier(disk, found, incoming, max(ends)))
             create_backup(backup)
-        except (CannotRepairError, OSError, StoreError):
+        except CannotRepairError, OSError, StoreError:
             remove_tree(disk, incoming.path)
             raise
         for name in root.offsets:

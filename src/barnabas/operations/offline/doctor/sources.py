@@ -80,7 +80,7 @@ def ask_sources(  # noqa: PLR0917 - the last two belong together
     may_split: Callable[[Finding], bool],
     copy: str | None = None,
     is_trusted: bool = False,
-) -> Iterator[list["NamedCopy"]]:
+) -> Iterator[list[NamedCopy]]:
     """Add to `staged` what replaces a log's losses. Yield the sources, which may have more.
 
     Raises:

@@ -111,5 +111,5 @@ def _decode_members(value: messages.GroupMetadataValue, shown: list[dict[str, An
             version = min(int.from_bytes(data[:2], "big", signed=True), kind.valid_versions[-1])
             try:
                 fields[name] = message_json(kind.decode(data, version, 2), version, values_max=_VALUES_MAX)
-            except (DecodeError, KeyError, ValueError):
+            except DecodeError, KeyError, ValueError:
                 continue

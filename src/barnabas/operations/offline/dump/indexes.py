@@ -26,7 +26,7 @@ class SegmentSpans:
     last_offsets: Sequence[int]
 
     @classmethod
-    def of(cls, spans: Sequence[BatchSpan]) -> "SegmentSpans":
+    def of(cls, spans: Sequence[BatchSpan]) -> SegmentSpans:
         return cls(spans, [span.header.last_offset for span in spans])
 
     def holding(self, offset: int) -> BatchSpan | None:

@@ -55,7 +55,7 @@ def dump_checkpoint(data: bytes, fields: tuple[str, ...]) -> Findings:
     try:
         lines = data.decode().splitlines()
         version, count = int(lines[0]), int(lines[1])
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         yield Problem(text="invalid checkpoint: it must begin with a version and a count")
         return
     if version != 0:

@@ -79,7 +79,7 @@ class Parsed(ABC):
         """Return the text that equivalent schemas share, then other texts that a lookup also accepts."""
         return [self.normalized if normalize else self.canonical]
 
-    def problems(self, writer: "Parsed") -> list[str]:
+    def problems(self, writer: Parsed) -> list[str]:
         """Return the reasons why this schema cannot read data written with `writer`."""
         if writer.guid in self._readable:
             return []
@@ -92,7 +92,7 @@ class Parsed(ABC):
         return found
 
     @abstractmethod
-    def _problems(self, writer: "Parsed") -> Iterable[str]: ...
+    def _problems(self, writer: Parsed) -> Iterable[str]: ...
 
     def formatted(self) -> str:
         """Return the text for `format=resolved` (Avro) or `format=serialized` (Protobuf)."""
@@ -161,7 +161,7 @@ class Parser:
             before_work()
             try:
                 return [_module(schema).outline(schema.text)]
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 return []
 
         return self._digested(schema.guid, extract)

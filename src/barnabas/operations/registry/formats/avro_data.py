@@ -85,7 +85,7 @@ def read(schema: Any, payload: bytes, *, is_exact: bool = False) -> Any:
     return value
 
 
-def _read(schema: Any, decoder: BinaryDecoder, budget: Budget, writer: "_Writer | None") -> Any:
+def _read(schema: Any, decoder: BinaryDecoder, budget: Budget, writer: _Writer | None) -> Any:
     budget.spend()
     kind = schema.type
     if kind in _READERS:

@@ -60,17 +60,17 @@ class Node(NamedTuple):
     schema: Any
     resolver: Any
 
-    def child(self, schema: Any) -> "Node":
+    def child(self, schema: Any) -> Node:
         for name, draft in (("$id", DRAFT202012), ("id", DRAFT4)):
             base = schema.get(name) if isinstance(schema, dict) else None
             if isinstance(base, str) and not base.startswith("#") and (name == "$id" or "://" in base):
                 return Node(schema, self.resolver.in_subresource(draft.create_resource(schema)))
         return Node(schema, self.resolver)
 
-    def get(self, keyword: str) -> "Node":
+    def get(self, keyword: str) -> Node:
         return self.child(self.schema.get(keyword, True))
 
-    def target(self, keyword: str = "$ref") -> "Node":
+    def target(self, keyword: str = "$ref") -> Node:
         """Return the subschema that a `$ref` names, or a placeholder that equals only the same `$ref`."""
         try:
             resolved = self.resolver.lookup(self.schema[keyword])

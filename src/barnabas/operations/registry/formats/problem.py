@@ -16,7 +16,7 @@ class Problem(NamedTuple):
     text: str
     error_types: tuple[str, ...] = ()
 
-    def shortened(self) -> "Problem":
+    def shortened(self) -> Problem:
         return Problem(self.text[:_TEXT_MAX], self.error_types)
 
     def message(self, quote: Literal["'", '"']) -> str:

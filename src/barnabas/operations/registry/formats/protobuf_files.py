@@ -101,7 +101,7 @@ class LocalMessages:
         """Whether no file was added, changed or removed since loading."""
         try:
             return self._stat(self._listed()) == self._stamps
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
 
     def find(self, name: str | None) -> LocalMessage:

@@ -97,7 +97,7 @@ def _pool(descriptors: Iterable[Any]) -> Any:
 def _descriptor(encoded: str) -> Any:
     try:
         return descriptor_pb2.FileDescriptorProto.FromString(base64.b64decode(encoded.strip()))
-    except (ProtobufError, ValueError):
+    except ProtobufError, ValueError:
         raise ValueError("it is neither .proto text nor a base64 file descriptor") from None
 
 

@@ -331,7 +331,7 @@ async def _read_form(request: Request) -> dict[str, str]:
         if len(body) > FORM_BYTES_MAX:
             raise InputError(f"The form is larger than {FORM_BYTES_MAX >> 20} MiB. Use the command line.")
         fields = parse_qsl(body.decode(), keep_blank_values=True, errors="strict", max_num_fields=20)
-    except (ValueError, ClientDisconnect):
+    except ValueError, ClientDisconnect:
         raise InputError("The form is not URL-encoded UTF-8.") from None
     return {name: value.replace("\r\n", "\n") for name, value in fields}  # browsers submit LF as CRLF
 

@@ -35,7 +35,7 @@ class Download(StreamingResponse):
         threads: where the pieces are made.
     """
 
-    def __init__(self, name: str, pieces: Generator[bytes, None, None]) -> None:
+    def __init__(self, name: str, pieces: Generator[bytes]) -> None:
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
         super().__init__(self._made(), headers=headers, media_type="application/x-ndjson")
         self._name = name

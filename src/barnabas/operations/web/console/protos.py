@@ -22,7 +22,7 @@ class Protos:
         self._loaded: LocalMessages | str = ""
         self._retry_at_s = 0.0
 
-    def load(self) -> "LocalMessages | str":
+    def load(self) -> LocalMessages | str:
         """Return the messages, or why they cannot be loaded, or "" if no path is configured."""
         if not self._paths:
             return ""

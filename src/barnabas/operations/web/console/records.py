@@ -274,7 +274,7 @@ def _distinct_encodings(scans: Iterable[Scan]) -> list[tuple[str, Guess]]:
     return list({(part, guess.name): (part, guess) for part, guess in found}.values())
 
 
-def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> Generator[bytes, None, None]:
+def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> Generator[bytes]:
     """Yield all matches with their stored bytes, in pieces that each take a short time."""
     decoder, lines = RecordDecoder(visit, math.inf), bytearray()
     with visit.cluster:

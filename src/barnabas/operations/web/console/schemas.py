@@ -105,7 +105,7 @@ class _Schemas:
             raise RegistryError(Code.UNPROCESSABLE, f"decoding needs {missing}")
         return self._visit.console.parser.parse(bundle)
 
-    def _local(self, message: str) -> "LocalMessage":
+    def _local(self, message: str) -> LocalMessage:
         if isinstance(loaded := self._visit.protos, str):
             raise DataError("the Protobuf files are not loaded")
         try:
@@ -200,7 +200,7 @@ class RecordDecoder(_Schemas):
             return False
         return not isinstance(self._registry, State) or bool(self._registry.next_offset)
 
-    def _message(self, name: str) -> "LocalMessage":
+    def _message(self, name: str) -> LocalMessage:
         return self._local(self._visit.message_name(name))
 
     def takes(self, name: str, data: bytes | None) -> bool:

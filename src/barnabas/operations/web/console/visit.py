@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import urlencode
 
 from barnabas.base.errors import ErrorCode
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 PAGE_ROWS = 25
 
 Row = dict[str, Any]
-Result = TypeVar("Result")
 
 
 class InputError(Exception):
@@ -118,7 +117,7 @@ class Visit:
         self.cluster = UserCluster(console.target, self.credentials)
         self._cache: dict[object, object] = {}
 
-    def cached(self, read: Callable[["Visit"], Result]) -> Result:
+    def cached[Result](self, read: Callable[[Visit], Result]) -> Result:
         """Return `read(self)`, which is called only once for this request."""
         if read not in self._cache:
             self._cache[read] = read(self)
@@ -166,7 +165,7 @@ class Visit:
         return Table(name, known[skip : skip + PAGE_ROWS], len(rows), skip, sort)
 
     @cached_property
-    def protos(self) -> "LocalMessages | str":
+    def protos(self) -> LocalMessages | str:
         return self.console.protos.load()
 
     def message_name(self, part: str) -> str:

@@ -39,7 +39,7 @@ def beans(prefix: str, *rows: tuple[str, str, str]) -> Iterator[MetricInfo]:
 
 class Catalogue(dict[str, MetricInfo]):
     @classmethod
-    def of(cls, rows: Iterable[MetricInfo]) -> "Catalogue":
+    def of(cls, rows: Iterable[MetricInfo]) -> Catalogue:
         return cls((info.name, info) for info in rows)
 
     def family(self, name: str) -> Metric:
