@@ -7,7 +7,7 @@ runs send the same requests for as long as the two brokers are in the same state
 import random
 import re
 from collections import Counter
-from contextlib import nullcontext, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from unittest import mock
@@ -25,6 +25,7 @@ from barnabas.replica.fast_settings import WITHOUT_EFFECT
 from barnabas.replica.produce import AppendPartition
 from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.system.region import LeasedFile
 from barnabas.system.worker import run_inline
 from harness.wire import decode_response
 from tests.fast_path.reference import without_extension
@@ -505,6 +506,19 @@ def load_into_page_cache(partitions):
                 file.read()
 
 
+@contextmanager
+def _recording_leased_files():
+    """Yield a list that gets every opened file, so that those of closed and deleted segments count too."""
+    opened, create = [], LeasedFile.__init__
+
+    def record(leased, *arguments):
+        create(leased, *arguments)
+        opened.append(leased)
+
+    with mock.patch.object(LeasedFile, "__init__", record):
+        yield opened
+
+
 @mock.patch.object(index_pages, "PAGE_ENTRIES", 2)
 def play(
     seed,
@@ -537,6 +551,7 @@ def play(
     segment_bytes = (4000, 20_000, 1 << 20)[seed % 3]
     racks = Racks() if has_racks else None
     with (
+        _recording_leased_files() as opened,
         racks.installed() if racks else nullcontext(),
         running(
             directory,
@@ -570,10 +585,8 @@ def play(
         paths = paths and paths | {"postponed": len(postponed), "redirects": script.redirects}
         if paths and quotas:
             paths["throttled"] = broker._dispatcher.metering.throttled
-        logs = [partition.log for partition in script.partitions()]
-        assert not any(segment.may_be_leased for log in logs for segment in log.segments), (
-            "a slice was not released"
-        )
+        assert all(leased.holders <= 1 for leased in opened), "a slice was not released"
+    assert not any(leased.holders for leased in opened), "a slice of a closed segment was not released"
     return [*trace, *broker.files().items()], paths
 
 
