@@ -2,11 +2,18 @@
 
 import random
 import shutil
+import struct
 from itertools import count
 
 import pytest
 
-from barnabas.storage.log_notes import MISSING_START_FILE, read_missing_start, write_missing_start
+from barnabas.storage.log_notes import (
+    MISSING_START_FILE,
+    SEGMENTS_FILE,
+    SegmentNote,
+    read_missing_start,
+    write_missing_start,
+)
 from barnabas.system.disk import OsDisk
 from harness.waiting import poll
 from tests.cluster import requests
@@ -124,6 +131,20 @@ def test_segments_that_the_broker_was_deleting_at_a_crash_are_deleted(data, orig
         shutil.copy(path, data / "orders-0")
     assert (served(data, *PROMPT), quarantined(data), segment(data, 30).exists()) == (ALL[60:], [], False)
     assert "WARNING" not in caplog.text
+
+
+@pytest.mark.parametrize(("size_change", "is_missing"), [(-100, False), (0, True)])
+def test_a_note_from_before_a_truncation_does_not_make_a_deletion_look_like_a_loss(
+    data, size_change, is_missing
+):
+    """A note of the same size is current, and so shows that a segment at offset 20 is missing."""
+    first = segment(data, 0)
+    note = SegmentNote(0, first.stat().st_size + size_change, next_base=20, aborts_crc=0)
+    (data / "orders-0" / SEGMENTS_FILE).write_bytes(struct.pack(">qqqI", *note))
+    first.rename(f"{first}.deleted")
+    (data / ".kafka_cleanshutdown").unlink()
+    assert served(data) == ALL[30:]
+    assert (data / "orders-0" / MISSING_START_FILE).exists() == is_missing
 
 
 @pytest.mark.extended
