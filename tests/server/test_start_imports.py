@@ -66,13 +66,21 @@ def imported(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     return modules_of(START, tmp_path_factory.mktemp("start") / "data")
 
 
+@pytest.fixture(scope="module")
+def unavoidable() -> set[str]:
+    """Return the modules that `logging` imports. On Python 3.15, `pathlib` is among them."""
+    return modules_of("import logging; print(*sys.modules)")
+
+
 def test_the_subprocess_imports_the_package_under_test(imported: set[str]) -> None:
     assert f"from:{barnabas.__file__}" in imported
 
 
 @pytest.mark.parametrize("name", KEPT_OUT)
-def test_startup_does_not_import_a_module_that_it_does_not_need(imported: set[str], name: str) -> None:
-    assert name not in imported
+def test_startup_does_not_import_a_module_that_it_does_not_need(
+    imported: set[str], unavoidable: set[str], name: str
+) -> None:
+    assert name not in imported - unavoidable
 
 
 def test_startup_and_the_api_versions_route_import_no_other_handler(imported: set[str]) -> None:
