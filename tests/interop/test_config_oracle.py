@@ -61,6 +61,7 @@ SPECIAL = {
     ],
     "share.isolation.level": ["READ_COMMITTED", "read_committed"],
     "cleanup.policy": ["compact, delete", "compact,compact"],
+    "flush.messages": ["1"],  # a user's value must not pass for the built-in one
     "match": [
         *(f"client_id={one}" for one in ("", "a=", "a=b", "=a", "a{", "[")),
         *(f"client_id={one}" for one in (r"\p{L}+", "(?<n>a)", "(?P<n>a)", r"\h")),

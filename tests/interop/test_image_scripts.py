@@ -49,6 +49,8 @@ topics --describe --topic script --if-exists
 topics --delete --topic script
 topics --delete --topic script --if-exists
 topics --delete --topic scr.pt.b
+topics --create --topic script-e --config flush.messages=7
+topics --describe --topic script-e
 console-producer --topic script-a < one;;two
 console-producer --topic script-a --property parse.key=true --property key.separator=: < k:v:w
 console-producer --topic script-a --property parse.key=true < no key

@@ -2,6 +2,7 @@
 
 import logging
 import os
+from pathlib import Path
 
 import pytest
 
@@ -17,6 +18,7 @@ from harness.cluster import topic_request
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 from tests.cluster import requests
+from tests.support.sync_default import without_default_syncs
 
 KEY = "log.flush.interval.messages"
 NEVER = 2**63 - 1
@@ -184,3 +186,20 @@ def test_create_topics_reports_the_brokers_value_although_the_controller_has_kaf
         (topic,) = wire.ask(topic_request("t", [(1,)], **own), 7).topics
     (config,) = (one for one in topic.configs if one.name == "flush.messages")
     assert (config.value, config.config_source) == expected
+
+
+@pytest.mark.parametrize("own", [None, 1, 9])
+def test_comparisons_with_kafka_leave_out_the_built_in_value_and_never_a_topics_own(
+    tmp_path: Path, own: int | None
+) -> None:
+    class ComparingWire(Wire):
+        def ask(self, request: m.Message, version: int) -> m.Message:
+            return without_default_syncs(super().ask(request, version))
+
+    configs = {"flush_messages": str(own)} if own else {}
+    expected = (own, ConfigSource.TOPIC_CONFIG) if own else (NEVER, DEFAULT)
+    with ThreadedBroker(tmp_path) as running, ComparingWire(running.port) as wire:
+        (topic,) = wire.ask(topic_request("t", [(1,)], **configs), 7).topics
+        (created,) = (one for one in topic.configs if one.name == "flush.messages")
+        assert (int(created.value), created.config_source) == expected
+        assert described(wire, TOPIC, "t") == (expected, [expected, (NEVER, DEFAULT)] if own else [expected])
