@@ -13,13 +13,12 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from harness.areas import AREAS_OF_PACKAGE, area_of, package_of
 from harness.rules import Rule
-from tests.areas import AREAS_OF_PACKAGE, area_of
 from tests.checks.outlines import outline
 
 _HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
 _SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
-_GROUPS = ("cli", "operations")
 _REPEATED_IN_C = ("config", "coordinator", "fetch", "handlers", "native", "protocol", "replica", "storage")
 _BOUNDARY_TESTS = ("test_boundary.py", "test_broker_settings.py", "test_catalogue.py", "test_differential.py")
 _TESTS_OF_PACKAGE = {
@@ -85,8 +84,7 @@ class Checkout:
         return [area for area, _ in Counter(map(area_of, slow)).most_common() if area]
 
     def _package_of(self, source: Path) -> str:
-        outer, *inner = source.relative_to(self._package).parts
-        return inner[0] if inner and outer in _GROUPS and inner[0] in AREAS_OF_PACKAGE else outer
+        return package_of(source.relative_to(self._package))
 
     def tests_for(self, changed: Path) -> set[Path]:
         """Return all related tests."""

@@ -2,6 +2,8 @@
 
 import fcntl
 import gc
+import re
+import shlex
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -10,12 +12,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from harness import confinement, ports, toolchain
+from harness.areas import AREAS, area_of
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.kafka import ApacheKafka, running
-from tests.areas import AREAS, area_of
 from tests.cpu_times import CpuTimes
 from tests.interop import matrix
-from tests.support.efforts import EFFORT
+from tests.support.efforts import EFFORT, FIRST_FRESH_SEED
 from tests.tiers import quick_tier, spare_repeats
 
 # No deadlines: timing on a busy machine says nothing about the code.
@@ -82,12 +84,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--slow", action="store_true", help="full-size runs too")
     parser.addoption("--area", action="append", choices=list(AREAS), help="only the slow tests of this area")
     parser.addoption("--exhaustive", action="store_true", help="--slow with all seeds and repetitions")
+    parser.addoption("--fresh-seeds", type=int, metavar="N", help="--slow with further seeds, from N on")
     parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite tests/transcripts")
     parser.addoption("--windows-disk", action="store_true", help="simulate disks with the rules of Windows")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("--area") or config.getoption("--exhaustive"):
+    FIRST_FRESH_SEED.set(config.getoption("--fresh-seeds"))
+    if config.getoption("--area") or config.getoption("--exhaustive") or FIRST_FRESH_SEED.get() is not None:
         config.option.slow = True
     if config.option.tier == "all":
         config.option.tier = None
@@ -238,6 +242,10 @@ def deselect(config: pytest.Config, items: list[pytest.Item], is_left_out: Calla
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     matrix.write(terminalreporter)
+    if (first := FIRST_FRESH_SEED.get()) is not None:
+        failures = terminalreporter.getreports("failed") + terminalreporter.getreports("error")
+        for test in dict.fromkeys(re.sub(r"@[\w-]+$", "", one.nodeid) for one in failures):  # xdist's group
+            terminalreporter.write_line(f"To repeat: ./dev test --fresh-seeds {first} {shlex.quote(test)}")
 
 
 @pytest.hookimpl(trylast=True)

@@ -23,8 +23,8 @@ from pathlib import Path
 import pytest
 
 from harness import console, toolchain
+from harness.areas import AREA_OF_PATH
 from harness.rules import load_rules
-from tests.areas import AREA_OF_PATH
 from tests.changes import Checkout, NoCheckoutError
 
 WORKERS = 4
@@ -40,6 +40,8 @@ AREAS_MAX = 3
 """Nobody runs more areas than this for one change."""
 
 OWN_FLAGS = frozenset(("--all", "--extended", "--changed", "--portable", "--prepare"))
+
+SLOW_OPTIONS = ("--slow", "--area", "--exhaustive", "--fresh-seeds")
 
 OPTIONS_WITH_VALUES = (
     "-c", "-k", "-m", "--area", "--basetemp", "--debug", "--deselect", "--ignore", "--ignore-glob",
@@ -195,7 +197,7 @@ def main(arguments: list[str]) -> int:
     flags = OWN_FLAGS.intersection(arguments)
     arguments = [argument for argument in arguments if argument not in flags]
     chosen = chosen_paths(arguments)
-    is_slow = any(argument.startswith(("--slow", "--area", "--exhaustive")) for argument in arguments)
+    is_slow = any(argument.startswith(SLOW_OPTIONS) for argument in arguments)
     if problem := usage_problem(flags, arguments, is_slow=is_slow):
         print(f"tests: {problem}", file=sys.stderr)
         return pytest.ExitCode.USAGE_ERROR

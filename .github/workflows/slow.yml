@@ -32,4 +32,4 @@ jobs:
       # As root, the tests install the packages that they lack, and can create network namespaces.
       - run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo --preserve-env env "PATH=$PATH" ./dev areas --shard "$SHARD/7"
+          sudo --preserve-env env "PATH=$PATH" ./dev areas --again --shard "$SHARD/7"

@@ -2,12 +2,12 @@
 
 import re
 
-from tests.areas import AREA_OF_PATH, AREAS, TESTS, area_of
+from harness.areas import AREA_OF_PATH, AREAS, TESTS, area_of
 
 
 def test_every_test_file_is_in_an_area():
     files = [path for path in TESTS.rglob("test_*.py") if path.parent != TESTS / "checks"]
-    assert [path for path in files if area_of(path) is None] == [], "add it to tests/areas.py"
+    assert [path for path in files if area_of(path) is None] == [], "add it to harness/areas.py"
     assert set(map(area_of, files)) == AREAS.keys()
 
 

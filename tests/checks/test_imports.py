@@ -16,6 +16,7 @@ SUBJECTS = {
     "tests/release/test_one_dependency.py": "tools.release",
     "tests/release/test_optional_calls.py": "tools.release",
     "tests/release/test_wine.py": "tools.release",
+    "tests/unit/test_all_areas.py": "tools.release",
     "tests/unit/test_example_versions.py": "tools.release",
     "tests/server/test_experiments.py": "tools.demo",
     "tests/unit/cli/test_commands.py": "tools.generate",

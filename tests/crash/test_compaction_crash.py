@@ -24,10 +24,10 @@ from barnabas.storage.log_manager import LogManager
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.topic_partition import TopicPartition
 from tests.crash.power import FailingMachine, PowerLossError
+from tests.support.efforts import seeds
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import TOPIC_ID, marker
 
-SEEDS = 40, 500, 3000
 ROUNDS = 6
 KEYS = 5
 TRANSACTIONAL = 9
@@ -311,7 +311,7 @@ def run(seed: int) -> int:
 
 @pytest.mark.repeats(cases=9)
 @pytest.mark.quick(cases=1)
-@pytest.mark.parametrize("seed", range(SEEDS[0]))
+@pytest.mark.parametrize("seed", seeds(40, 500, 3000))
 def test_after_power_loss_each_key_has_its_newest_value(seed: int) -> None:
     run(seed)
 
@@ -323,14 +323,3 @@ def test_the_seeded_crash_runs_include_compactions() -> None:
 
 def test_each_key_keeps_its_newest_value_in_seed_2939_where_a_truncation_leaves_files() -> None:
     run(2939)
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(1800)
-def test_after_power_loss_each_key_has_its_newest_value_over_many_seeds(effort: int) -> None:
-    for seed in range(SEEDS[0], SEEDS[effort]):
-        try:
-            run(seed)
-        except BaseException:
-            print(f"failing seed: {seed}")
-            raise

@@ -19,11 +19,11 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
 from tests.crash.power import FailingMachine, PowerLossError
+from tests.support.efforts import seeds
 from tests.support.index_entries import wrong_entries
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import TOPIC_ID, batch
 
-SEEDS = 50, 500, 2000
 ROUNDS = 6
 CONFIGS = [
     LogConfig(segment_bytes=2000, index_interval_bytes=200, retention_ms=-1, preallocate=preallocate)
@@ -186,7 +186,7 @@ def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.repeats(cases=10)
 @pytest.mark.quick(cases=2)
-@pytest.mark.parametrize("seed", range(SEEDS[0]))
+@pytest.mark.parametrize("seed", seeds(50, 500, 2000))
 def test_after_power_loss_the_log_is_a_prefix_of_the_appends_and_has_every_flushed_one(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -222,17 +222,3 @@ def test_power_loss_while_a_log_restarts_at_a_new_offset_never_mixes_old_and_new
         assert all(log.leader_epochs.epoch_for(offset) == epoch for offset, epoch in found), seed
         outcomes.add(found[0][1] if found else None)
     assert outcomes == {7, 3, None}
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(1800)
-def test_after_power_loss_the_log_is_a_prefix_over_many_seeds(
-    effort: int,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    for seed in range(SEEDS[0], SEEDS[effort]):
-        try:
-            run(seed, monkeypatch)
-        except BaseException:
-            print(f"failing seed: {seed}")
-            raise

@@ -174,10 +174,10 @@ EVERY.sort(key=lambda case: "step" in case[3] and Random(str(case)).random() < 0
 @pytest.mark.repeats(cases=2)
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "number", seeds(10, 300, len(EVERY)), ids=lambda number: " / ".join(map(str, EVERY[number]))
+    "number", seeds(10, 300, len(EVERY)), ids=lambda number: " / ".join(map(str, EVERY[number % len(EVERY)]))
 )
 def test_r26_no_repair_ends_worse_than_none(number, monkeypatch, record_property):
-    case = EVERY[number]
+    case = EVERY[number % len(EVERY)]
     repaired, at_ms = run_case(case, monkeypatch, repairs=True)
     left, _ = run_case(case, monkeypatch, repairs=False, at_ms=at_ms)
     record_property("outcome", str((repaired, left)))

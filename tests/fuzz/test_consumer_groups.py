@@ -17,9 +17,10 @@ from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.model.consumer_protocol import read_assignment, read_subscription, write_assignment
 from barnabas.protocol import messages
 from tests.support.consumer_members import GROUP, Members
+from tests.support.efforts import seeds
 from tests.support.group_host import HostConnection
 
-SEEDS = range(30)
+SEEDS = seeds(30, 30, 30)
 TURNS = 60
 TOPICS = {"t": 3, "u": 2}
 NAMES = ("a", "b", "c", "")

@@ -14,6 +14,7 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.replica.fetch import FetchParams
+from tests.support.efforts import seeds
 from tests.support.handler_setup import services_with
 from tests.support.seeded_entropy import AscendingIds
 from tests.unit.handlers.fetch_logs import Reader
@@ -25,7 +26,7 @@ PARTITIONS = 3
 FIRST_RECORDS = 4
 MAX_BYTES = 12
 
-SEEDS = range(24)
+SEEDS = seeds(24, 24, 24)
 STEPS = 300
 
 

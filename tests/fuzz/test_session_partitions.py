@@ -17,6 +17,7 @@ from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchPartition
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin
+from tests.support.efforts import seeds
 from tests.support.handler_setup import Peer, services_with
 from tests.support.replica_setup import (
     AppendPartition,
@@ -27,7 +28,7 @@ from tests.support.replica_setup import (
 from tests.support.seeded_entropy import AscendingIds
 from tests.support.storage_setup import marker
 
-SEEDS = range(16)
+SEEDS = seeds(16, 16, 16)
 STEPS = 200
 TOPICS = ("a", "b", "c")
 PARTITIONS = 4

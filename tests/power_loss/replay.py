@@ -10,7 +10,7 @@ import argparse
 import logging
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from functools import partial
@@ -89,7 +89,7 @@ def _outcome(failed_syncs: bool, seed: int) -> tuple[int, str]:
     return seed, ""
 
 
-def run_many(seeds: range, jobs: int, *, failed_syncs: bool = False) -> dict[int, str]:
+def run_many(seeds: Iterable[int], jobs: int, *, failed_syncs: bool = False) -> dict[int, str]:
     """Run seeds in `jobs` processes; return the first line of each failure, by seed."""
     outcome = partial(_outcome, failed_syncs)
     if jobs <= 1:

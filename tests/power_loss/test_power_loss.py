@@ -15,7 +15,7 @@ from tests.fast_path.paths import taking_the_fast_path
 from tests.power_loss.alarms import alarms_of
 from tests.power_loss.broken_rules import RULES, broken
 from tests.power_loss.replay import run_many, run_seed
-from tests.support.efforts import seeds
+from tests.support.efforts import fresh_seeds, seeds
 
 SEEDS_UNTIL_NOTICED = 1000
 SEEDS = 25, SEEDS_UNTIL_NOTICED, 2000
@@ -92,5 +92,5 @@ def run_until_noticed(**options) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
 def test_the_broker_keeps_everything_it_guaranteed_over_many_seeds(effort: int) -> None:
-    failed = run_many(range(SEEDS[0], SEEDS[effort]), jobs=2)
+    failed = run_many([*range(SEEDS[0], SEEDS[effort]), *fresh_seeds(SEEDS[1])], jobs=2)
     assert not failed, "\n".join(f"{seed}: {said}" for seed, said in sorted(failed.items()))

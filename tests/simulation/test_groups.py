@@ -6,6 +6,7 @@ A failing seed is in the test's id, and the end of its trace is printed with the
 import pytest
 
 from tests.simulation.group_simulation import KINDS, GroupSimulation
+from tests.support.efforts import fresh_seeds
 
 SEEDS = 25, 150, 1000
 """A normal run spreads its seeds over the kinds. The others run theirs for each kind."""
@@ -24,7 +25,7 @@ def test_group_invariants_hold_under_failures(kind: str, seed: int) -> None:
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("kind", KINDS)
 def test_group_invariants_hold_over_many_seeds(kind: str, effort: int) -> None:
-    for seed in range(SEEDS[effort]):
+    for seed in [*range(SEEDS[effort]), *fresh_seeds(SEEDS[1])]:
         try:
             GroupSimulation(kind, seed).run()
         except AssertionError as error:

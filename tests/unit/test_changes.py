@@ -8,9 +8,9 @@ from unittest import mock
 import pytest
 
 import barnabas
+from harness.areas import AREAS, AREAS_OF_PACKAGE
 from harness.rules import Break, Rule
 from tests import run
-from tests.areas import AREAS, AREAS_OF_PACKAGE
 from tests.changes import _TESTS_OF_PACKAGE, Checkout
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")

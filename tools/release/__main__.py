@@ -6,7 +6,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from barnabas import __version__
 from tools.release import bundles, conda, go, maven, npm, output, source, wheels
+from tools.release.slow_areas import check_areas
 from tools.release.targets import TARGETS, Target, this_platform
 from tools.release.workspace import CACHE, ROOT, ReleaseError, empty_folder, locked
 
@@ -44,6 +46,7 @@ def main() -> None:
             conda.update_lock()
             return
         own = this_platform()
+        check_areas(ROOT, __version__, is_complete=not options.this_platform)
         with locked():
             staged = empty_folder(CACHE / "staged")
             build([own] if options.this_platform else TARGETS, staged)

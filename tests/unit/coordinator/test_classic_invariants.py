@@ -11,8 +11,9 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
 from tests.support.classic_groups_setup import GROUP, ClassicDriver, PendingResponse
+from tests.support.efforts import seeds
 
-SEEDS = range(40)
+SEEDS = seeds(40, 40, 40)
 STEPS = 150
 LIFE_MS = 2_000_000
 """Longer than all session and rebalance timeouts used here combined."""

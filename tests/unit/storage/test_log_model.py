@@ -8,9 +8,10 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.segment_cache import SegmentCache
+from tests.support.efforts import seeds
 from tests.support.storage_setup import FIRST_TIMESTAMP, LogHarness, batch
 
-SEEDS = range(30)
+SEEDS = seeds(30, 30, 30)
 STEPS = 150
 
 

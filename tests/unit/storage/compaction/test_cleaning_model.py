@@ -17,8 +17,9 @@ from barnabas.protocol.control_records import ControlType, parse_control_type
 from barnabas.protocol.record_batch import BatchHeader, crc_matches, iter_batches
 from barnabas.protocol.records import Record
 from tests.support.compaction_setup import DELETE_RETENTION_MS, NOW_MS, Batches, CompactedLog, LogMaker
+from tests.support.efforts import seeds
 
-SEEDS = range(24)
+SEEDS = seeds(24, 24, 24)
 ALL_CODECS = (Codec.NONE, Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD)
 
 

@@ -1,12 +1,12 @@
 """The areas of the slow tests, which `./dev test --area NAME` runs one at a time.
 
-docs/internals/testing.md gives the minutes that each takes. Tests of one group in conftest.py run one after
-another, so tests/interop needs several areas.
+docs/internals/testing.md gives the minutes that each takes. Tests of one group in tests/conftest.py run one
+after another, so tests/interop needs several areas.
 """
 
 from pathlib import Path
 
-TESTS = Path(__file__).parent
+TESTS = Path(__file__).parent.parent / "tests"
 
 AREAS = {
     "faults": "cluster/test_faults.py",
@@ -92,7 +92,33 @@ AREAS_OF_PACKAGE = {
 A package within `operations` or `cli` is listed by its own name.
 """
 
+PACKAGES_OF_OTHER_AREAS = {
+    "partitions": "handlers metadata",
+    "java_twins": "exploration",
+    "pasting": "exploration",
+    "databases": "exploration",
+    "outcomes": "exploration",
+    "librdkafka": "coordinator handlers protocol",
+    "libraries": "cli testing",
+    "floors": "registry web",
+    "newest": "registry web",
+    "windows": "system",
+    "machine": "container storage system",
+}
+"""An area that is among no package's nearest -> the packages whose change makes its pass stale."""
+
 AREA_OF_PATH = {TESTS / path: area for area, paths in AREAS.items() for path in paths.split()}
+
+
+def package_of(source: Path) -> str:
+    """Return the key in AREAS_OF_PACKAGE of a path within src/barnabas."""
+    outer, *inner = source.parts
+    return inner[0] if inner and outer in ("cli", "operations") and inner[0] in AREAS_OF_PACKAGE else outer
+
+
+def packages_near(area: str) -> list[str]:
+    nearest_to = [package for package, areas in AREAS_OF_PACKAGE.items() if area in areas.split()]
+    return nearest_to or PACKAGES_OF_OTHER_AREAS[area].split()
 
 
 def area_of(file: Path) -> str | None:
