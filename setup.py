@@ -18,9 +18,10 @@ speedups = Extension(
     "barnabas.native._speedups",
     sources=sorted(glob("src/barnabas/native/*.c")),
     depends=glob("src/barnabas/native/*.h"),
-    extra_compile_args=["-fvisibility=hidden", "-fno-plt"],  # direct calls within it and into Python
+    # The last two make direct calls within it and into Python.
+    extra_compile_args=["-std=c23", "-fvisibility=hidden", "-fno-plt"],
     py_limited_api=True,
-    optional=True,  # without a compiler the Python implementation runs
+    optional=True,  # without a C23 compiler the Python implementation runs
 )
 
 if sysconfig.get_config_var("Py_GIL_DISABLED"):  # free-threaded builds lack this stable ABI

@@ -102,6 +102,7 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
 def compile_extension(folder: Path) -> None:
     command = [
         "cc",
+        "-std=c23",
         "-shared",
         "-fPIC",
         "-O1",

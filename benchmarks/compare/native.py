@@ -31,6 +31,6 @@ def compiled(name: str) -> Path:
     target = toolchain.cache_dir() / f"bench-{name}-{digest}"
     if not target.exists():
         partial = target.with_suffix(f".{os.getpid()}")
-        subprocess.run(["cc", "-O2", "-o", partial, source, *flags], check=True)
+        subprocess.run(["cc", "-std=gnu23", "-O2", "-o", partial, source, *flags], check=True)
         partial.rename(target)
     return target

@@ -1,11 +1,8 @@
-"""What one request on the fast path may cost in time and memory, and the interpreters that it runs on."""
+"""What one request on the fast path may cost in time and memory."""
 
-import re
 from itertools import count
-from pathlib import Path
 from types import SimpleNamespace
 
-from barnabas import native
 from barnabas.protocol.compression import Codec
 from harness.sim.clock import ManualClock
 from tests.fast_path.stage import running
@@ -32,9 +29,3 @@ def test_a_waiting_produce_is_charged_memory_for_its_frame_and_partitions():
         steady.client.send(steady.produce_request(acks=-1, value=bytes(1500)), PRODUCE)
         assert broker.paths("Produce")[""] == 1
         assert 21_000 < sum(held) < 23_000
-
-
-def test_no_c_format_string_uses_the_hash_length_suffix():
-    """Built with the headers of Python 3.13, a `#` format fails on Python 3.11 and 3.12."""
-    for path in Path(native.__file__).parent.glob("*.[ch]"):
-        assert not re.search(r'"[^"\n]*[syz]#[^"\n]*"', path.read_text()), path

@@ -290,7 +290,8 @@ def run_sanitized(arguments):
     with tempfile.TemporaryDirectory() as folder:
         library = f"{folder}/_speedups.so"
         flags = (
-            "-shared -fPIC -g -O1 -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover"
+            "-std=c23 -shared -fPIC -g -O1 -Wall -Wextra -Werror "
+            "-fsanitize=address,undefined -fno-sanitize-recover"
         )
         sources = Path(native.__file__).parent.glob("*.c")
         include = sysconfig.get_path("include")

@@ -27,7 +27,7 @@ static int fail(const char *what, const char *why) {
 }
 
 /* The path by which this program was started, which argv[0] need not be. */
-static const char *own_path(void) {
+static const char *own_path() {
 #ifdef __APPLE__
     static char path[PATH_MAX];
     uint32_t size = sizeof path;

@@ -28,7 +28,7 @@ static int fail(const wchar_t *what) {
 }
 
 /* The command line after the program's name, which has no escapes. Python parses the rest. */
-static const wchar_t *given_arguments(void) {
+static const wchar_t *given_arguments() {
     const wchar_t *at = GetCommandLineW();
     for (BOOL is_quoted = FALSE; *at && (is_quoted || (*at != L' ' && *at != L'\t')); at++)
         is_quoted ^= *at == L'"';
@@ -36,8 +36,7 @@ static const wchar_t *given_arguments(void) {
 }
 
 /* The console sends Ctrl-C and Ctrl-Break to Python too. Unlike ignoring them, a handler is not inherited. */
-static BOOL WINAPI leave_to_python(DWORD event) {
-    (void)event;
+static BOOL WINAPI leave_to_python(DWORD) {
     return TRUE;
 }
 
@@ -62,7 +61,7 @@ static BOOL add_job(STARTUPINFOEXW *startup) {
            UpdateProcThreadAttribute(list, 0, PROC_THREAD_ATTRIBUTE_JOB_LIST, &job, sizeof job, NULL, NULL);
 }
 
-int main(void) {
+int main() {
     static wchar_t python[CHARS_MAX + sizeof INTERPRETER], command[3 * CHARS_MAX];
     if (!GetModuleFileNameW(NULL, python, CHARS_MAX)) return fail(L"barnabas.exe");
     for (int level = 0; level < 2; level++) {

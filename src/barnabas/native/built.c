@@ -14,7 +14,7 @@ static bool append(PyObject *grant, Batch *batch) {
     return true;
 }
 
-PyObject *append_built(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *append_built(PyObject *, PyObject *args) {
     PyObject *grant, *marker;
     Py_buffer view;
     if (!PyArg_ParseTuple(args, "Oy*O", &grant, &view, &marker)) return NULL;
@@ -27,7 +27,7 @@ PyObject *append_built(PyObject *Py_UNUSED(module), PyObject *args) {
     return PyErr_Occurred() ? NULL : PyBool_FromLong(is_appended);
 }
 
-PyObject *append_records(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *append_records(PyObject *, PyObject *args) {
     PyObject *grant, *pairs;
     long long now_ms;
     if (!PyArg_ParseTuple(args, "OO!L", &grant, &PyList_Type, &pairs, &now_ms)) return NULL;

@@ -43,7 +43,7 @@ static bool put_value(Writer *w, PyObject *value) {
     return SLOT(value, unknown_tags) == Py_None;
 }
 
-PyObject *encode_offset_commit(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *encode_offset_commit(PyObject *, PyObject *args) {
     PyObject *key, *value;
     if (!PyArg_ParseTuple(args, "OO", &key, &value)) return NULL;
     Writer w = {0};
@@ -80,7 +80,7 @@ static void put_record(Writer *w, PyObject *pair, int64_t offset_delta) {
     put_varint(w, 0); /* headers */
 }
 
-PyObject *encode_records(PyObject *Py_UNUSED(module), PyObject *pairs) {
+PyObject *encode_records(PyObject *, PyObject *pairs) {
     Writer w = {0};
     Py_ssize_t count = PySequence_Size(pairs);
     PyObject *records = count < 0 ? NULL : PyList_New(0);

@@ -119,7 +119,7 @@ static bool map_records(Records *records, Mapping *m) {
     return finish(records);
 }
 
-PyObject *map_keys(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *map_keys(PyObject *, PyObject *args) {
     Py_buffer section;
     Records records;
     Mapping m = {0};
@@ -144,7 +144,7 @@ static bool begin_plain(Cursor in, Batch *batch, Records *records) {
     return begin(records, (Cursor){batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end});
 }
 
-PyObject *map_plain_batches(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *map_plain_batches(PyObject *, PyObject *args) {
     Py_buffer piece;
     Py_ssize_t position, count = 0;
     long long last_offset = -1;
@@ -166,7 +166,7 @@ PyObject *map_plain_batches(PyObject *Py_UNUSED(module), PyObject *args) {
     return PyErr_Occurred() ? NULL : Py_BuildValue("nnnL", position, count, m.added, last_offset);
 }
 
-PyObject *move_keys(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *move_keys(PyObject *, PyObject *args) {
     Py_buffer old, table;
     if (!PyArg_ParseTuple(args, "y*w*", &old, &table)) return NULL;
     for (Py_ssize_t at = 0; at + SLOT_BYTES <= old.len; at += SLOT_BYTES) {
@@ -198,7 +198,7 @@ static bool judge(Records *records, const Keys *keys, uint64_t end_offset, bool 
     return finish(records);
 }
 
-PyObject *judge_records(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *judge_records(PyObject *, PyObject *args) {
     Py_buffer section;
     Keys keys;
     Records records;
@@ -224,7 +224,7 @@ static bool has_offset(PyObject *set, int64_t offset) {
     return found;
 }
 
-PyObject *filter_plain_batches(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *filter_plain_batches(PyObject *, PyObject *args) {
     Py_buffer piece;
     Keys keys;
     Py_ssize_t position, records_read = 0, records_kept = 0, dropped = 0;
@@ -264,7 +264,7 @@ INLINE int uvarint_bytes(uint64_t value) {
     return size;
 }
 
-PyObject *keep_records(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *keep_records(PyObject *, PyObject *args) {
     Py_buffer section, verdicts;
     long long old_base, highest = -1;
     PyObject *given_time, *given_base;

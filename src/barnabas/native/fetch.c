@@ -112,7 +112,7 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
     return read;
 }
 
-PyObject *fetch(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *fetch(PyObject *, PyObject *args) {
     Fetch f = {0};
     FetchResponse *response = &f.response;
     PyObject *requests;

@@ -137,7 +137,7 @@ static int64_t available_in(PyObject *grants, PyObject *params, const Request *r
     return available;
 }
 
-PyObject *available_bytes(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *available_bytes(PyObject *, PyObject *args) {
     PyObject *grants, *params, *list, *watched, *positions;
     if (!PyArg_ParseTuple(args, "OOO!O!O!", &grants, &params, &PyList_Type, &list, &PyTuple_Type, &watched,
                           &PyTuple_Type, &positions))

@@ -191,7 +191,7 @@ static PyObject *get_request(Reader *r, PyObject *grants, int version, int64_t b
     return decoded;
 }
 
-PyObject *decode_fetch(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *decode_fetch(PyObject *, PyObject *args) {
     PyObject *grants;
     Py_buffer frame;
     Py_ssize_t offset;
@@ -206,7 +206,7 @@ PyObject *decode_fetch(PyObject *Py_UNUSED(module), PyObject *args) {
     return result;
 }
 
-PyObject *decode_fetch_topics(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *decode_fetch_topics(PyObject *, PyObject *args) {
     PyObject *grants, *encoded;
     int version;
     if (!PyArg_ParseTuple(args, "OiS", &grants, &version, &encoded)) return NULL;

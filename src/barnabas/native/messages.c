@@ -104,7 +104,7 @@ static PyObject *decode_value(Decoder *d, PyObject *step) {
     }
 }
 
-PyObject *decode_message(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *decode_message(PyObject *, PyObject *args) {
     PyObject *plan, *reference, *frame;
     Py_ssize_t position, budget;
     int compact;

@@ -48,4 +48,4 @@ static PyMethodDef functions[] = {
 
 static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_speedups", .m_methods = functions};
 
-PyMODINIT_FUNC PyInit__speedups(void) { return PyModuleDef_Init(&definition); }
+PyMODINIT_FUNC PyInit__speedups() { return PyModuleDef_Init(&definition); }

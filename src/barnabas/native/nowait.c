@@ -7,7 +7,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-PyObject *read_nowait(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *read_nowait(PyObject *, PyObject *args) {
     int fd;
     Py_buffer buffer;
     long long position;

@@ -2,12 +2,11 @@
 #include "objects.h"
 
 #include <string.h>
-#include <structmember.h>
 
 static bool fill_cache(PyTypeObject *type, const char *name, SlotCache *cache) {
     for (; type; type = PyType_GetSlot(type, Py_tp_base)) {
         for (PyMemberDef *member = PyType_GetSlot(type, Py_tp_members); member && member->name; member++) {
-            if (member->type != T_OBJECT_EX || strcmp(member->name, name) != 0) continue;
+            if (member->type != Py_T_OBJECT_EX || strcmp(member->name, name) != 0) continue;
             /* The reference keeps another class from getting this address. */
             PyTypeObject *previous = cache->owner;
             *cache = (SlotCache){(PyTypeObject *)Py_NewRef((PyObject *)type), member->offset};

@@ -16,7 +16,8 @@ PyObject **find_slot(PyObject *object, const char *name, SlotCache *cache);
 __attribute__((cold)) PyObject *unset_slot(const char *name);
 
 INLINE PyObject **slot_address(PyObject *object, const char *name, SlotCache *cache) {
-    if (__builtin_expect(object && Py_TYPE(object) == cache->owner, true))
+    /* In the limited API, Py_TYPE is a function call. */
+    if (__builtin_expect(object && object->ob_type == cache->owner, true))
         return (PyObject **)((char *)object + cache->offset);
     return find_slot(object, name, cache);
 }

@@ -17,7 +17,7 @@ static int64_t settled_offset(PyObject *grants, PyObject *partition, int64_t lea
 
 /* encode_latest_offsets(grants, name, wanted, read_committed, version, encode_one): the results of a topic's
  * partitions. `encode_one` gives those that are not a settled offset. */
-PyObject *encode_latest_offsets(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *encode_latest_offsets(PyObject *, PyObject *args) {
     PyObject *grants, *name, *wanted, *encode_one;
     int read_committed, version;
     if (!PyArg_ParseTuple(args, "OUO!piO", &grants, &name, &PyList_Type, &wanted, &read_committed, &version, &encode_one))

@@ -2,6 +2,8 @@
  * The references are handlers/api/api_00_produce.py and storage/batch_validation.py. */
 #include "fast_path.h"
 
+#include <stdckdint.h>
+
 enum { ZSTD = 4, FIRST_WITH_LOG_START = 5, FIRST_WITH_ZSTD = 7, FIRST_WITH_RECORD_ERRORS = 8, FIRST_FLEXIBLE = 9 };
 
 typedef struct {
@@ -30,8 +32,8 @@ typedef struct {
 /* Also sets the batch's max timestamp to that of its records, because some clients leave it unset (P3). */
 static bool has_valid_timestamps(const Produce *p, PyObject *grant, Batch *batch, const RecordSummary *summary) {
     int64_t lowest;
-    return !__builtin_add_overflow(batch->base_timestamp, summary->highest, &batch->max_timestamp) &&
-           !__builtin_add_overflow(batch->base_timestamp, summary->lowest, &lowest) && lowest >= 0 &&
+    return !ckd_add(&batch->max_timestamp, batch->base_timestamp, summary->highest) &&
+           !ckd_add(&lowest, batch->base_timestamp, summary->lowest) && lowest >= 0 &&
            batch->max_timestamp - p->now_ms <= INT(grant, after_max_ms) &&
            p->now_ms - lowest <= INT(grant, before_max_ms);
 }
@@ -347,7 +349,7 @@ static PyObject *serve(Produce *p, PyObject *requests, PyObject *results) {
 
 /* produce(grants, requests, now_ms, admitted): the results of one or more requests from the start. All but the last
  * are appended. */
-PyObject *produce(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *produce(PyObject *, PyObject *args) {
     Produce p = {0};
     PyObject *requests;
     long long now_ms;

@@ -33,7 +33,7 @@ static void put_producer(Writer *snapshot, Writer *recent, PyObject *state) {
     for (Py_ssize_t i = 0; i < count; i++) put_entry(recent, state, batch_at(batches, i), -1, -1);
 }
 
-PyObject *pack_producers(PyObject *Py_UNUSED(module), PyObject *states) {
+PyObject *pack_producers(PyObject *, PyObject *states) {
     Writer snapshot = {0}, recent = {0};
     Py_ssize_t count = PyList_Size(states);
     for (Py_ssize_t i = 0; i < count && !PyErr_Occurred(); i++)

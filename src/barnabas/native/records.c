@@ -19,7 +19,7 @@ Py_ssize_t summarize_records(Cursor *in, Py_ssize_t count, RecordSummary *summar
     return index;
 }
 
-PyObject *walk_records(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *walk_records(PyObject *, PyObject *args) {
     Py_buffer view;
     Py_ssize_t count;
     if (!PyArg_ParseTuple(args, "y*n", &view, &count)) return NULL;
@@ -35,7 +35,7 @@ PyObject *walk_records(PyObject *Py_UNUSED(module), PyObject *args) {
     return Py_BuildValue("LLnn", summary.highest, summary.lowest, summary.keyless, summary.misplaced);
 }
 
-PyObject *find_record(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *find_record(PyObject *, PyObject *args) {
     Py_buffer view;
     Py_ssize_t count, index = 0;
     long long base_timestamp, timestamp_min, delta_min, timestamp = 0;
@@ -55,7 +55,7 @@ PyObject *find_record(PyObject *Py_UNUSED(module), PyObject *args) {
     return index < count ? malformed(MALFORMED_RECORD, index, count) : Py_NewRef(Py_None);
 }
 
-PyObject *may_have_key(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *may_have_key(PyObject *, PyObject *args) {
     Py_buffer view, key;
     Py_ssize_t suffix_bytes;
     if (!PyArg_ParseTuple(args, "y*y*n", &view, &key, &suffix_bytes)) return NULL;
@@ -72,7 +72,7 @@ PyObject *may_have_key(PyObject *Py_UNUSED(module), PyObject *args) {
     return PyBool_FromLong(may_have);
 }
 
-PyObject *may_start_with_zero(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *may_start_with_zero(PyObject *, PyObject *args) {
     Py_buffer view;
     int in_values;
     if (!PyArg_ParseTuple(args, "y*p", &view, &in_values)) return NULL;

@@ -39,7 +39,7 @@ static int64_t append_batches(PyObject *grants, PyObject *grant, Cursor records)
     return write.body.end - write.body.at;
 }
 
-PyObject *append_fetched(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *append_fetched(PyObject *, PyObject *args) {
     PyObject *grants, *partition;
     Py_buffer view;
     if (!PyArg_ParseTuple(args, "OOy*", &grants, &partition, &view)) return NULL;

@@ -4,7 +4,7 @@
 enum { BUCKETS = 128 };
 
 /* decode_header(flexible_from, RequestHeader, frame): None for a header that needs protocol/frames.py. */
-PyObject *decode_header(PyObject *Py_UNUSED(module), PyObject *const *args, Py_ssize_t count) {
+PyObject *decode_header(PyObject *, PyObject *const *args, Py_ssize_t count) {
     Py_buffer frame;
     if (count != 3) return PyErr_Format(PyExc_TypeError, "decode_header takes 3 arguments");
     if (PyObject_GetBuffer(args[2], &frame, PyBUF_SIMPLE) < 0) return NULL;
@@ -34,7 +34,7 @@ static void count_duration(PyObject *counts, int64_t duration_us) {
     if (after) PyList_SetItem(counts, bucket, after);
 }
 
-PyObject *count_request(PyObject *Py_UNUSED(module), PyObject *const *args, Py_ssize_t count) {
+PyObject *count_request(PyObject *, PyObject *const *args, Py_ssize_t count) {
     if (count != 5) return PyErr_Format(PyExc_TypeError, "count_request takes 5 arguments");
     PyObject *times = args[0];
     int64_t received = as_int(args[1]), parked = as_int(args[2]), responded = as_int(args[3]), sent = as_int(args[4]);

@@ -101,7 +101,7 @@ static void put_fetched(Writer *w, PyObject *parts, PyObject *partition, PyObjec
     Py_XDECREF(records);
 }
 
-PyObject *encode_fetch_response(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *encode_fetch_response(PyObject *, PyObject *args) {
     int version, session_id;
     PyObject *header, *partitions, *results;
     if (!PyArg_ParseTuple(args, "iSiOO", &version, &header, &session_id, &partitions, &results)) return NULL;
@@ -148,7 +148,7 @@ static void put_appended(Writer *w, PyObject *partition, PyObject *result) {
     put_no_tags(w);
 }
 
-PyObject *encode_produce_response(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *encode_produce_response(PyObject *, PyObject *args) {
     int version;
     PyObject *header, *topics, *results;
     if (!PyArg_ParseTuple(args, "iSOO", &version, &header, &topics, &results)) return NULL;

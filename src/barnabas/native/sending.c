@@ -44,7 +44,7 @@ static bool is_cached(const Span *span) {
     return can_read(span->fd, last);
 }
 
-static long long now_ns(void) {
+static long long now_ns() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return now.tv_sec * 1000000000LL + now.tv_nsec;
@@ -91,7 +91,7 @@ static bool parse_span(PyObject *item, Span *span) {
     return true;
 }
 
-PyObject *send_spans(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *send_spans(PyObject *, PyObject *args) {
     int socket, yields, refills = false;
     PyObject *list, *result = NULL;
     if (!PyArg_ParseTuple(args, "iO!p|p", &socket, &PyList_Type, &list, &yields, &refills)) return NULL;

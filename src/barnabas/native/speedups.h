@@ -1,9 +1,7 @@
 /* A bounds-checked cursor over untrusted bytes, and the functions of the extension. */
 #pragma once
 #define Py_LIMITED_API 0x030E0000
-#define PY_SSIZE_T_CLEAN
 #include <Python.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

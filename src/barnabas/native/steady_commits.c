@@ -31,7 +31,7 @@ static PyObject *get_nullable_text(Reader *r) {
     return get_text(r);
 }
 
-PyObject *decode_committer(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *decode_committer(PyObject *, PyObject *args) {
     Py_buffer frame;
     Py_ssize_t offset;
     int version;
@@ -147,7 +147,7 @@ static Decline check_request(Commit *c, PyObject *context) {
 }
 
 /* Changes nothing. */
-PyObject *encode_commit(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *encode_commit(PyObject *, PyObject *args) {
     Commit c = {0};
     PyObject *context, *result = NULL;
     Py_buffer frame;
@@ -202,7 +202,7 @@ static void replay_one(PyObject *stored, PyObject *pair, int64_t record_offset, 
     Py_XDECREF(metadata);
 }
 
-PyObject *replay_commit(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *replay_commit(PyObject *, PyObject *args) {
     PyObject *offsets, *encoded, *timestamp;
     long long base_offset;
     if (!PyArg_ParseTuple(args, "O!O!OL", &PyList_Type, &offsets, &PyList_Type, &encoded, &timestamp, &base_offset))

@@ -47,7 +47,7 @@ struct Pool {
     char path[];
 };
 
-static long long now_us(void) {
+static long long now_us() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return now.tv_sec * 1000000LL + now.tv_nsec / 1000;
@@ -148,7 +148,7 @@ static int as_pool(PyObject *capsule, Pool **pool) { return !!(*pool = PyCapsule
 
 static int as_job(PyObject *capsule, Job **job) { return !!(*job = PyCapsule_GetPointer(capsule, "sync job")); }
 
-PyObject *open_sync_pool(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *open_sync_pool(PyObject *, PyObject *args) {
     const char *path;
     unsigned long long device, inode;
     int threads_max, event_fd;
@@ -163,7 +163,7 @@ PyObject *open_sync_pool(PyObject *Py_UNUSED(module), PyObject *args) {
     return capsule;
 }
 
-PyObject *start_syncs(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *start_syncs(PyObject *, PyObject *args) {
     Pool *pool;
     PyObject *fds;
     unsigned long long sync_address;
@@ -192,7 +192,7 @@ PyObject *start_syncs(PyObject *Py_UNUSED(module), PyObject *args) {
     return capsule;
 }
 
-PyObject *poll_syncs(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *poll_syncs(PyObject *, PyObject *args) {
     Pool *pool;
     Job *job;
     int waits;
@@ -210,7 +210,7 @@ PyObject *poll_syncs(PyObject *Py_UNUSED(module), PyObject *args) {
     return Py_BuildValue("iNO", error, times, is_done && job->is_in_place ? Py_True : Py_False);
 }
 
-PyObject *running_syncs(PyObject *Py_UNUSED(module), PyObject *capsule) {
+PyObject *running_syncs(PyObject *, PyObject *capsule) {
     Pool *pool;
     if (!as_pool(capsule, &pool)) return NULL;
     long long numbers[THREADS_MAX];
@@ -224,7 +224,7 @@ PyObject *running_syncs(PyObject *Py_UNUSED(module), PyObject *capsule) {
     return list;
 }
 
-PyObject *close_sync_pool(PyObject *Py_UNUSED(module), PyObject *capsule) {
+PyObject *close_sync_pool(PyObject *, PyObject *capsule) {
     Pool *pool;
     if (!as_pool(capsule, &pool)) return NULL;
     Py_BEGIN_ALLOW_THREADS

@@ -17,7 +17,7 @@ INLINE uint64_t crc_byte(uint64_t crc, uint8_t byte) {
     return crc;
 }
 
-static bool has_crc_instruction(void) {
+static bool has_crc_instruction() {
     unsigned int eax, ebx, ecx, edx;
     return __get_cpuid(1, &eax, &ebx, &ecx, &edx) && ecx & bit_SSE4_2;
 }
@@ -37,9 +37,9 @@ INLINE uint64_t crc_byte(uint64_t crc, uint8_t byte) {
 #ifdef __linux__
 #include <sys/auxv.h>
 enum { HAS_CRC32 = 1 << 7 }; /* not every C library declares HWCAP_CRC32 */
-static bool has_crc_instruction(void) { return getauxval(AT_HWCAP) & HAS_CRC32; }
+static bool has_crc_instruction() { return getauxval(AT_HWCAP) & HAS_CRC32; }
 #else
-static bool has_crc_instruction(void) { return true; }
+static bool has_crc_instruction() { return true; }
 #endif
 #endif
 
@@ -59,7 +59,7 @@ enum { LENGTH_AT = 8, MAGIC_AT = 16, LAST_DELTA_AT = 23 };
 /* For each byte of a CRC, what LANE_BYTES zeros make of it. Written once, with the GIL. */
 static uint32_t after_lane[4][256];
 
-static void fill_after_lane(void) {
+static void fill_after_lane() {
     for (int byte = 0; byte < 4; byte++)
         for (uint32_t value = 0; value < 256; value++) {
             uint64_t crc = value << 8 * byte;
@@ -151,7 +151,7 @@ static Place walk(Pieces *p, Place sound, int64_t limit) {
     }
 }
 
-static bool is_usable(void) {
+static bool is_usable() {
     static int usable = -1;
     if (usable < 0 && (usable = has_crc_instruction())) fill_after_lane();
     return usable;
@@ -169,7 +169,7 @@ static Place pass_over(int fd, Place place, int64_t end, int64_t limit) {
 }
 #endif
 
-PyObject *pass_sound_batches(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *pass_sound_batches(PyObject *, PyObject *args) {
     int fd;
     long long end, limit;
     Place place;
@@ -181,7 +181,7 @@ PyObject *pass_sound_batches(PyObject *Py_UNUSED(module), PyObject *args) {
     return Py_BuildValue("LL", place.position, place.next_offset);
 }
 
-PyObject *pass_sound_bytes(PyObject *Py_UNUSED(module), PyObject *args) {
+PyObject *pass_sound_bytes(PyObject *, PyObject *args) {
     Py_buffer piece;
     long long limit;
     Place place = {0};
