@@ -23,7 +23,6 @@ _REPEAT_MAX: Final = 1000
 
 _ESCAPE: Final = r"\\(?:[pPx]\{\^?\w*\}|[pP]\w|x\w\w|0[0-7]{0,2}|[1-7][0-7]{1,2}|.?)"
 _CLASS_ITEM: Final = rf"(\[:\^?\w+:\]|(?=\\[dDsSwWpP]){_ESCAPE})|({_ESCAPE}|.)(?:-(?!\])({_ESCAPE}|.))?"
-# Atomic groups, because possessive quantifiers around capturing groups fail on Python 3.11.
 _TOKEN: Final = (
     r"(?s)\\Q(?P<quoted>.*?)(?:\\E|\Z)"
     rf"|\[(?P<negated>(?>\^?))(?P<items>(?>{_CLASS_ITEM})(?>(?:(?!\])(?:{_CLASS_ITEM}))*))\]"

@@ -175,7 +175,6 @@ class _Translator:
         if repeat[5] == "?":
             return Part(f"{text}?", "lazy", (atom,), least, most)
         greedy = Part(text, "greedy", (atom,), least, most)
-        # Possessive quantifiers around capturing groups fail on Python 3.11.
         return Part(f"(?>{text})", "(?>", (greedy,)) if repeat[5] else greedy
 
     def _set_flags(self, found: re.Match[str]) -> None:

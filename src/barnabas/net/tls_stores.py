@@ -21,7 +21,6 @@ STORE_BYTES_MAX = 16 * 1024 * 1024
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _ASN1_SEQUENCE = b"\x30"
 _PEM_LINE_CHARS = 64
-# No possessive quantifier: early releases of Python 3.11 match it wrongly around a lookahead.
 _PEM_BLOCK = r"(#[# \t]*)?-----BEGIN ([A-Z0-9 ]+)-----([^-]*(?:-(?!----)[^-]*)*)(-----END \2-----)?"
 _PEM_HEADER = r"(?a)(Proc-Type|DEK-Info): *([\w,-]+)"
 _KEY_LABEL = "PRIVATE KEY-----"

@@ -1,7 +1,7 @@
 """The one HTTP client: for identity providers, schema registries and Maven repositories. Calls block.
 
-urllib's defaults do not fit. Since Python 3.13 they refuse private authorities that Java accepts, firewalls
-refuse their user agent, and their search for macOS's proxy settings crashes in a forked process.
+urllib's defaults do not fit. They refuse private authorities that Java accepts, firewalls refuse their user
+agent, and their search for macOS's proxy settings crashes in a forked process.
 """
 
 import ssl

@@ -85,7 +85,7 @@ def ask_to_stop(process: Popen[bytes]) -> None:
     """Ask a process of OWN_GROUP to shut down cleanly. On Windows that takes a shared console."""
     try:
         process.send_signal(getattr(signal, "CTRL_BREAK_EVENT", signal.SIGTERM))
-    except OSError, SystemError:  # Python 3.11 raises the second if Ctrl-Break cannot be sent
+    except OSError:
         process.kill()
 
 
