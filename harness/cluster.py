@@ -116,11 +116,11 @@ class Node:
             options = "-t", self.cluster_id, "-c", str(path), *self.format_options
             done = shared_tools().run(STORAGE, "format", *options)
             assert done.status == 0, done.out + done.err
-        return [*self._java(toolchain.kafka_classpath()), "kafka.Kafka", str(path)]
+        return [*self._java(toolchain.java_command(), toolchain.kafka_classpath()), "kafka.Kafka", str(path)]
 
-    def _java(self, classpath: str) -> list[str]:
+    def _java(self, program: str, classpath: str) -> list[str]:
         logging = [f"{SIMPLE_LOGGER}.{one}" for one in _KAFKA_LOGGING]
-        return [toolchain.java_command(), *self.jvm_flags, *logging, "-cp", classpath]
+        return [program, *self.jvm_flags, *logging, "-cp", classpath]
 
     def _ready_text(self) -> bytes:
         return _READY[self.kind]

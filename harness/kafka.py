@@ -184,7 +184,7 @@ class EarlierKafka(ApacheKafka):
     def __init__(self, directory: Path, version: str) -> None:
         super().__init__(directory)
         jars = toolchain.release_jars(version, "kafka_2.13")
-        self._java = [toolchain.java_command(), "-Xmx512m", *toolchain.JVM_FLAGS, "-cp", f"{jars}/*"]
+        self._java = [toolchain.old_java_command(), "-Xmx512m", *toolchain.JVM_FLAGS, "-cp", f"{jars}/*"]
         self._java.append(f"{SIMPLE_LOGGER}.defaultLogLevel=warn")
         self._overrides["controller.quorum.voters"] = f"{self.node_id}@127.0.0.1:{self.controller_port}"
 

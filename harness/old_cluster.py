@@ -65,7 +65,7 @@ def release_classpath(release: str) -> str:
 
 def run_release_tool(release: str, main_class: str, *arguments: str) -> None:
     """Run a tool of an earlier release, which must succeed."""
-    command = [toolchain.java_command(), *_JVM_FLAGS, f"{SIMPLE_LOGGER}.defaultLogLevel=warn"]
+    command = [toolchain.old_java_command(), *_JVM_FLAGS, f"{SIMPLE_LOGGER}.defaultLogLevel=warn"]
     command += ["-cp", release_classpath(release), main_class, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     assert done.returncode == 0, f"{main_class} {arguments}:\n{done.stdout}{done.stderr}"
@@ -89,7 +89,8 @@ class OldNode(Node):
             options = "-t", self.cluster_id, "-c", str(path), *self.format_options
             run_release_tool(self.release, STORAGE, "format", *options)
         logging = [f"{SIMPLE_LOGGER}.log.{name}=info" for name in _PROGRESS_LOGGERS]
-        return [*self._java(release_classpath(self.release)), *logging, "kafka.Kafka", str(path)]
+        java = self._java(toolchain.old_java_command(), release_classpath(self.release))
+        return [*java, *logging, "kafka.Kafka", str(path)]
 
     def _ready_text(self) -> bytes:
         if self.kind == KAFKA and "process.roles" not in self.properties:
@@ -155,7 +156,7 @@ class OldCluster(Cluster):
             f"dataDir={self.directory / 'zookeeper'}\nclientPortAddress={HOST}\n"
             f"clientPort={self.zookeeper.rpartition(':')[2]}\nadmin.enableServer=false\nforceSync=no\n"
         )
-        command = [toolchain.java_command(), *_JVM_FLAGS, f"{SIMPLE_LOGGER}.defaultLogLevel=warn"]
+        command = [toolchain.old_java_command(), *_JVM_FLAGS, f"{SIMPLE_LOGGER}.defaultLogLevel=warn"]
         command += ["-cp", release_classpath(BRIDGE_RELEASE)]
         command += ["org.apache.zookeeper.server.ZooKeeperServerMain", str(path)]
         with (self.directory / "zookeeper.log").open("wb") as log:

@@ -29,7 +29,7 @@ TESTS = HARNESS.parent / "tests"
 POM = HARNESS / "java" / "pom.xml"
 STREAMS_POM = HARNESS / "java" / "streams.pom.xml"
 REGISTRY_POM = HARNESS / "java" / "registry.pom.xml"
-JAVA_MAJOR_MIN = 17
+JAVA_MAJOR_MIN = 25
 DOWNLOAD_TIMEOUT_S = 600
 
 JVM_FLAGS = (
@@ -97,14 +97,23 @@ def java_command() -> str:
     java = shutil.which("java", path=f"{home}/bin") if home else None
     java = java or shutil.which("java")
     if java is None:
-        raise ToolchainMissingError(
-            f"there is no java (Debian, as root: apt-get install default-jdk-headless, >= {JAVA_MAJOR_MIN})"
-        )
+        raise ToolchainMissingError(f"there is no java (install a JDK of at least {JAVA_MAJOR_MIN})")
     version = java_version(java)
     major = re.search(r'version "(\d+)', version)
     if major is None or int(major[1]) < JAVA_MAJOR_MIN:
-        raise ToolchainMissingError(f"Apache Kafka 4 needs Java >= {JAVA_MAJOR_MIN}, {java} says {version!r}")
+        raise ToolchainMissingError(f"the tests need Java >= {JAVA_MAJOR_MIN}, {java} says {version!r}")
     return java
+
+
+@functools.cache
+def old_java_command() -> str:
+    """Return a Java 17 for Kafka's old releases, whose SASL calls an API that Java 24 has disabled.
+
+    Raises ToolchainMissingError.
+    """
+    _require_allowed()
+    installed = next(Path("/usr/lib/jvm").glob("*-17-*/bin/java"), None)
+    return str(installed or conda_program("openjdk=17", "java"))
 
 
 @functools.cache
@@ -137,12 +146,12 @@ def _jars(name: str, pom: Path) -> Path:
     target = cache_dir() / f"{name}-{stamp}"
     if target.is_dir():
         return target
-    with locked("maven"):  # Maven 3.8 does not lock its local repository
+    with locked("maven"):
         if target.is_dir():
             return target
         maven = shutil.which("mvn")
         if maven is None:
-            raise ToolchainMissingError("there is no mvn (Debian, as root: apt-get install maven)")
+            raise ToolchainMissingError("there is no mvn (install Maven 3.10 or later)")
         partial = target.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         command = [maven, "-q", "-B", "-f", str(pom), "dependency:copy-dependencies"]
@@ -190,9 +199,7 @@ def compiled_java(folder: Path, classpath: Callable[[], str] = kafka_classpath) 
             return target
         javac = shutil.which("javac")
         if javac is None:
-            raise ToolchainMissingError(
-                "there is no javac, only a JRE (Debian, as root: apt-get install default-jdk-headless)"
-            )
+            raise ToolchainMissingError("there is no javac, only a JRE")
         partial = target.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         command = [javac, "-Xlint:all,-processing,-path", "-proc:none", "--release", str(JAVA_MAJOR_MIN)]
@@ -247,7 +254,7 @@ def built_go(folder: Path, module: str = "go") -> Path:
             return target
         go = shutil.which("go") or shutil.which("go", path="/usr/local/go/bin")
         if go is None:
-            raise ToolchainMissingError("there is no go (see go.dev, or Debian's golang of at least 1.25)")
+            raise ToolchainMissingError("there is no go (install Go 1.27 or later)")
         partial = target.with_suffix(".partial")
         try:
             done = subprocess.run(
@@ -356,7 +363,7 @@ def installed_node(folder: Path, name: str) -> Path:
 def _npm_install(package: Path, target: Path) -> None:
     npm, node = shutil.which("npm"), shutil.which("node")
     if npm is None or node is None:
-        raise ToolchainMissingError("there is no node with npm (Debian, as root: apt-get install npm)")
+        raise ToolchainMissingError("there is no node with npm (install Node.js 26 or later)")
     partial = target.with_suffix(".partial")
     shutil.rmtree(partial, ignore_errors=True)
     partial.mkdir()

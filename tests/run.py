@@ -56,16 +56,12 @@ LEFT_OUT_EXTENDED = (
 LEFT_OUT_SLOW = "Left out: the full-size runs.\n  To run them too: ./dev test --slow, or one --area NAME"
 
 DEBIAN_PACKAGES = {
-    "javac": "default-jdk-headless",
-    "mvn": "maven",
-    "go": "golang-go",
     "kcat": "kcat",
     "systemd-analyze": "systemd",
     "ss": "iproute2",
     "nft": "nftables",
     "lowntfs-3g": "ntfs-3g",
     "chromium": "chromium",
-    "npm": "npm",
     "g++": "g++",
     "make": "make",
     "pkg-config": "pkg-config",
@@ -74,7 +70,7 @@ DEBIAN_PACKAGES = {
     "rapidjson/rapidjson.h": "rapidjson-dev",
     "openssl/ssl.h": "libssl-dev",
 }
-"""Program or C header -> the package that provides it."""
+"""Program or C header -> the package that provides it. Debian's Java, Go and Node.js are too old."""
 
 INTEROP = toolchain.TESTS / "interop"
 
@@ -121,8 +117,7 @@ TOOLCHAINS = (
             "fast_path/test_clients.py", "interop", "oracle", "security", "server/test_share_groups.py",
             "tiered/test_apache_kafka.py",
         ),
-        ("javac", "mvn"),
-        lambda: (toolchain.kafka_classpath(), toolchain.compiled_java(INTEROP / "java")),
+        prepare=lambda: (toolchain.kafka_classpath(), toolchain.compiled_java(INTEROP / "java")),
     ),
     Toolchain(
         "Kafka Streams",
@@ -130,8 +125,7 @@ TOOLCHAINS = (
             "interop/test_exactly_once_streams.py", "interop/test_stream_processing.py",
             "diagnosis",
         ),
-        ("javac", "mvn"),
-        lambda: toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath),
+        prepare=lambda: toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath),
     ),
     Toolchain(
         "the Go clients",
@@ -139,8 +133,7 @@ TOOLCHAINS = (
             "backup/test_running_clients.py", "cluster", "fast_path/test_clients.py", "interop",
             "security/test_clients.py",
         ),
-        ("go",),
-        lambda: toolchain.built_go(INTEROP / "go"),
+        prepare=lambda: toolchain.built_go(INTEROP / "go"),
     ),
     Toolchain(
         "MinIO",
@@ -148,45 +141,40 @@ TOOLCHAINS = (
         prepare=lambda: toolchain.conda_program("minio-server", "minio"),
     ),
     Toolchain("Prometheus", ("console/test_dashboard.py",), prepare=console.prometheus),
-    Toolchain("Chromium and axe-core", ("console",), ("chromium", "npm"), console.axe_source),
+    Toolchain("Chromium and axe-core", ("console",), ("chromium",), console.axe_source),
     Toolchain(
         "kafkajs",
         ("interop", "security/test_clients.py", "diagnosis", "testing/test_entry_points.py"),
-        ("npm",),
-        lambda: toolchain.installed_node(INTEROP / "node", "kafkajs"),
+        prepare=lambda: toolchain.installed_node(INTEROP / "node", "kafkajs"),
     ),
     Toolchain(
         "Confluent's client for Node.js",
         ("interop",),
-        ("npm", "g++", "make", "pkg-config", "zlib.h", "zstd.h", "openssl/ssl.h"),
+        ("g++", "make", "pkg-config", "zlib.h", "zstd.h", "openssl/ssl.h"),
         lambda: toolchain.installed_node(INTEROP / "node", "confluent"),
         is_slow=True,
     ),
     Toolchain(
         "the schema registry's Go client",
         ("interop/test_schema_registry.py",),
-        ("go",),
-        lambda: toolchain.built_go(INTEROP / "registry_go"),
+        prepare=lambda: toolchain.built_go(INTEROP / "registry_go"),
     ),
     Toolchain(
         "Confluent's registry client for Go",
         ("interop/test_schema_registry.py",),
-        ("go",),
-        lambda: toolchain.built_go(INTEROP / "registry_confluent_go"),
+        prepare=lambda: toolchain.built_go(INTEROP / "registry_confluent_go"),
         is_slow=True,
     ),
     Toolchain(
         "the schema registry's Node.js clients",
         ("interop/test_schema_registry.py",),
-        ("npm",),
-        lambda: toolchain.installed_node(INTEROP / "registry_node", "clients"),
+        prepare=lambda: toolchain.installed_node(INTEROP / "registry_node", "clients"),
         is_slow=True,
     ),
-    Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
     Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
     Toolchain("systemd-analyze", ("server/test_single_node.py",), ("systemd-analyze",)),
-    Toolchain("namespaces and their clients", ("network",), ("ss", "nft", "javac", "mvn", "go", "npm")),
+    Toolchain("network namespaces", ("network",), ("ss", "nft")),
     Toolchain("TLS in the load generator", ("net/test_load_generator.py",), ("openssl/ssl.h",)),
     Toolchain("kcat", ("fast_path/test_clients.py", "interop", "kerberos"), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),

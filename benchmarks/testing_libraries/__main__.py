@@ -54,7 +54,7 @@ def main() -> None:
         clone = Clone.at(Path(cleanup.enter_context(tempfile.TemporaryDirectory())))
         folder = shutil.copytree(Path(__file__).parent, clone.path / "benchmark")
         (folder / "package.json").write_text("{}")
-        (folder / "go.mod").write_text("module start\n\ngo 1.22\n")
+        (folder / "go.mod").write_text("module start\n\ngo 1.27\n")
         starts: dict[str, Callable[[], float]] = {"python": python_ms}
         for language, (build, command) in BUILDS.items():
             clone.install(language, folder)

@@ -1,3 +1,3 @@
 module barnabas.test/barnabastest
 
-go 1.22
+go 1.27

@@ -333,7 +333,7 @@ function afterTest(test, broker, end) {
  */
 async function closeLast(test, broker) {
   test.after(broker.close);
-  // That hook is skipped if an earlier one throws, and by Node.js 20.12. The signal follows all hooks.
+  // That hook is skipped if an earlier one throws. The signal follows all hooks.
   test.signal.addEventListener("abort", () => broker.close().catch(() => {}));
   await broker.settle();
 }

@@ -5,12 +5,16 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
   <groupId>example</groupId>
   <artifactId>invoices</artifactId>
   <version>1</version>
+
+  <properties>
+    <java.version>25</java.version>
+  </properties>
 
   <repositories>
     <repository><id>barnabas</id><url>${env.RELEASES}/maven</url></repository>
@@ -29,7 +33,7 @@
     <dependency>
       <groupId>barnabas</groupId>
       <artifactId>barnabas-junit</artifactId>
-      <version>0.15.0.dev0</version>
+      <version>0.16.0.dev0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -121,7 +121,7 @@ def test_a_jvm_that_explored_no_test_fails_and_its_advice_works(clone, version, 
         assert "fault(s) tried" in clone.shell(f"{test} {ONE_FAULT}", project)
 
 
-@pytest.mark.parametrize("boot", ["4.2.0", "3.3.1"])
+@pytest.mark.parametrize("boot", ["4.2.1", "3.3.1"])
 def test_a_service_connection_works_on_a_field_and_on_a_bean(clone, version, tmp_path, boot):
     output = clone.shell("mvn -B test", payments(tmp_path, version, boot))
     assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0\n" in output, output

@@ -22,7 +22,7 @@ def recipe(heading):
 
 
 @pytest.mark.parametrize(
-    ("boot", "has_kafka_test"), [("4.2.0", True), ("4.2.0", False), ("3.5.6", True), ("2.7.18", False)]
+    ("boot", "has_kafka_test"), [("4.2.1", True), ("4.2.1", False), ("3.5.6", True), ("2.7.18", False)]
 )
 def test_the_annotation_alone_connects_a_spring_boot_application(
     clone, version, tmp_path, boot, has_kafka_test
@@ -45,7 +45,7 @@ def test_the_annotation_alone_connects_a_spring_boot_application(
         assert text in output, output
 
 
-@pytest.mark.parametrize("boot", ["4.2.0", "3.5.6"])
+@pytest.mark.parametrize("boot", ["4.2.1", "3.5.6"])
 def test_tests_for_embedded_kafka_pass_with_springs_annotation_and_with_ours(clone, version, tmp_path, boot):
     project, sources = spring_project("embedded", tmp_path, version, boot, True)
     if boot >= "4":
@@ -108,7 +108,7 @@ def test_thirty_public_setups_start_or_name_their_remedy(clone, version, tmp_pat
     assert "Tests run: 30, Failures: 0, Errors: 0, Skipped: 0\n" in output, output
 
 
-@pytest.mark.parametrize("boot", ["4.2.0", "3.5.6"])
+@pytest.mark.parametrize("boot", ["4.2.1", "3.5.6"])
 def test_a_service_connection_logs_in_unless_the_application_has_a_login(clone, version, tmp_path, boot):
     more = [dependency("org.springframework.boot", "spring-boot-testcontainers")]
     output = clone.shell(
@@ -127,7 +127,7 @@ def test_springs_placeholder_for_the_brokers_works_with_kerberos(clone, version,
 
 
 @pytest.mark.parametrize(
-    ("boot", "package"), [("4.2.0", "kafka.autoconfigure"), ("3.5.6", "autoconfigure.kafka")]
+    ("boot", "package"), [("4.2.1", "kafka.autoconfigure"), ("3.5.6", "autoconfigure.kafka")]
 )
 def test_the_recipe_for_a_service_connection_works(clone, version, tmp_path, boot, package):
     project, sources = spring_project("spring", tmp_path, version, boot, False)

@@ -16,7 +16,7 @@ from harness import toolchain
 from harness.bug_collection import spring_classpath
 from tests.diagnosis.stage import HERE, Stage, run
 
-CONNECT_VERSION = "4.1.0"
+CONNECT_VERSION = "4.4.0"
 
 GROUPS = {
     "connect-sink": "Kafka Connect's file sink, which commits once a minute",

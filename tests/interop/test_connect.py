@@ -14,7 +14,7 @@ from harness.waiting import poll
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]
 
-CONNECT_VERSION = "4.3.2"
+CONNECT_VERSION = "4.4.0"
 BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
 WAIT_S = 240
 

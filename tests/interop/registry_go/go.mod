@@ -1,5 +1,5 @@
 module barnabas/tests/interop/registry
 
-go 1.25.0
+go 1.27
 
-require github.com/twmb/franz-go/pkg/sr v1.7.0
+require github.com/twmb/franz-go/pkg/sr v1.9.0

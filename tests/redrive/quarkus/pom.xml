@@ -6,9 +6,8 @@
   <artifactId>redrive</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
-    <quarkus.version>3.33.2</quarkus.version>
+    <maven.compiler.release>25</maven.compiler.release>
+    <quarkus.version>4.0.2.1</quarkus.version>
   </properties>
   <dependencyManagement>
     <dependencies>

@@ -12,7 +12,7 @@
   <artifactId>spring</artifactId>
   <version>1</version>
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
   </properties>
   <dependencies>{dependencies}</dependencies>
 </project>

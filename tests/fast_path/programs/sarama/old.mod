@@ -1,6 +1,6 @@
 module barnabas/tests/steady
 
-go 1.25.0
+go 1.27
 
 require github.com/IBM/sarama v1.43.3
 
