@@ -7,8 +7,8 @@ import tarfile
 
 from harness import toolchain
 
-PREVIOUS_RELEASE = "ad984356"
-"""The commit of 0.14.0."""
+PREVIOUS_RELEASE = "87933938"
+"""The commit of 0.15.0."""
 
 
 def release_files(commit, folder, *paths):

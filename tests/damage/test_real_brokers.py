@@ -141,7 +141,7 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
     others = [KAFKA, "feb5ee0e", KAFKA, "aee2a7b4"]
     chance.shuffle(others)
     others += ["b98008d3", "4ddc44d9", "13dea403", "36c4382e", "464e570d", "00d2e60e", "28bbe3d8", "3f1bd813"]
-    others.append(PREVIOUS_RELEASE)
+    others += ["ad984356", PREVIOUS_RELEASE]
     settings = SCRUB | {"log.segment.delete.delay.ms": "0"}
     for number, program in enumerate([None, *(one for other in others for one in (other, None))]):
         folder = tmp_path / str(number)

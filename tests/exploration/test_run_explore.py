@@ -375,6 +375,14 @@ def run_with_guest(directory, options, *, host=BARNABAS, guest=BARNABAS):
 @pytest.mark.parametrize("options", ["--explore", "--fault drop_response:Produce"])
 def test_exploration_refuses_a_test_broker_of_the_previous_release(tmp_path, options):
     done = run_with_guest(tmp_path, options, guest=release_program(PREVIOUS_RELEASE, tmp_path))
+    message = f"is version {__version__}, but its command started a test broker of version 0.15.0"
+    assert (done.returncode, message in done.stdout) == (1, True), done.stdout
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("options", ["--explore", "--fault drop_response:Produce"])
+def test_exploration_refuses_a_test_broker_that_states_no_version(tmp_path, options):
+    done = run_with_guest(tmp_path, options, guest=release_program("ad984356", tmp_path))
     message = f"is version {__version__}, but its command started a test broker of version 0.14.0 or earlier"
     assert (done.returncode, message in done.stdout) == (1, True), done.stdout
     assert "Traceback" not in done.stdout
