@@ -9,6 +9,7 @@ import itertools
 import random
 import signal
 import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -16,6 +17,7 @@ from dataclasses import dataclass
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.storage.backup_marks import MARK_FILES
 from harness.broker import BarnabasBroker
 from harness.ports import reserved_port
 from harness.waiting import TIMEOUT_S
@@ -42,6 +44,19 @@ BROKER = {
 }
 DEFAULT_BROKER = {"log.initial.task.delay.ms": "30000"}
 """Undoes the only override of the harness."""
+
+TRUSTING_BROKER = (
+    sys.executable,
+    "-c",
+    """
+import runpy
+from unittest import mock
+
+with mock.patch("barnabas.replica.retry_check.has_other_records", return_value=False):
+    runpy.run_module("barnabas", run_name="__main__")
+""",
+)
+"""Takes every batch with stored sequences for a retry, so it drops records if it reissues a producer id."""
 
 CLASSIC = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
 OTHER_RESET = {"java": "earliest", "librdkafka": "earliest", "franz-go": "latest", "sarama": "earliest"}
@@ -79,6 +94,11 @@ class Plan:
     """`lost_restarts` has a kill or a stop for each restart of the broker in the lost history.
 
     Each takes a new block of producer ids, and a kill also raises the leader epochs.
+
+    Attributes:
+        has_planted_faults: the backup's marks are lost, so the broker cannot tell that it was restored, and
+            it runs as TRUSTING_BROKER.
+        patience_s: how long the groups get to catch up before a history is judged.
     """
 
     seed: int
@@ -86,6 +106,8 @@ class Plan:
     commit_interval_ms: int
     restores: tuple[Restore, ...]
     has_defaults: bool = False
+    has_planted_faults: bool = False
+    patience_s: float = TIMEOUT_S
 
     @classmethod
     def of(cls, seed):
@@ -115,12 +137,13 @@ def violations_of(plan, folder):
     """Run a plan, print the errors that applications saw, and return the violations."""
     print(plan)
     rng = random.Random(plan.seed)
+    program = TRUSTING_BROKER if plan.has_planted_faults else None
     with reserved_port() as registry_port:
         overrides = (DEFAULT_BROKER if plan.has_defaults else BROKER) | {
             "schema.registry.listener": f"127.0.0.1:{registry_port}"
         }
         with (
-            BarnabasBroker(folder, overrides=overrides) as broker,
+            BarnabasBroker(folder, overrides=overrides, program=program) as broker,
             closing(
                 Applications(folder, broker.bootstrap, rng, has_defaults=plan.has_defaults)
             ) as applications,
@@ -256,6 +279,9 @@ class Run:
         ended_at = time.monotonic()
         self.end_broker(restore.ending)
         self.replace_data_dir(number, restore.method)
+        if self.plan.has_planted_faults:
+            for name in MARK_FILES:
+                (self.broker.data_dir / name).unlink(missing_ok=True)
         for library in restore.killed:
             self.applications.kill_and_restart(library)
         self.restart_some(restarted, 0.25)
@@ -341,7 +367,7 @@ class Run:
                 one.kind != "skipped" for one in miscopied()
             )
 
-        self.applications.run_until(has_caught_up, TIMEOUT_S, pause_s=0.3)
+        self.applications.run_until(has_caught_up, self.plan.patience_s, pause_s=0.3)
         with Wire(self.broker.port) as wire:
             stored = committed_records(wire)
         self.violations += promises.violations(groups, stored, self.registry_url)
