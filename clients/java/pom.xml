@@ -14,7 +14,9 @@
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <junit.version>6.1.3</junit.version>
+    <!-- The library runs on JUnit 5 too, and JUnit 6 deprecates calls that have no replacement there. -->
+    <junit.version>5.14.5</junit.version>
+    <junit.platform.version>1.14.5</junit.platform.version>
     <spring.version>7.1.1</spring.version>
   </properties>
 
@@ -36,6 +38,14 @@
     <dependency>
       <groupId>org.springframework</groupId>
       <artifactId>spring-context</artifactId>
+      <version>${spring.version}</version>
+      <scope>provided</scope>
+      <optional>true</optional>
+    </dependency>
+    <!-- javac loads the types in spring-kafka's annotated signatures. -->
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-messaging</artifactId>
       <version>${spring.version}</version>
       <scope>provided</scope>
       <optional>true</optional>
@@ -121,7 +131,7 @@
     <dependency>
       <groupId>org.junit.platform</groupId>
       <artifactId>junit-platform-launcher</artifactId>
-      <version>${junit.version}</version>
+      <version>${junit.platform.version}</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>
