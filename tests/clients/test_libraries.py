@@ -17,7 +17,7 @@ from harness import toolchain
 PROGRAMS = Path(__file__).with_name("programs")
 OAUTH = PROGRAMS.with_name("projects") / "oauth"
 JACKSON = """<dependencies><dependency><groupId>com.fasterxml.jackson.core</groupId>
-<artifactId>jackson-databind</artifactId><version>2.19.0</version></dependency>"""
+<artifactId>jackson-databind</artifactId><version>2.21.7</version></dependency>"""
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -224,7 +224,7 @@ def test_java_gets_oauth_tokens_with_our_handler_or_with_jackson_and_kafkas(clon
     for text, handler in (
         (pom, "TokenHandler"),
         (with_jackson, "OAuthBearerLoginCallbackHandler"),
-        (re.sub(r"(kafka-clients</artifactId>\s*<version>)[^<]+", r"\g<1>3.6.2", pom), "TokenHandler"),
+        (re.sub(r"(kafka-clients</artifactId>\s*<version>)[^<]+", r"\g<1>3.9.1", pom), "TokenHandler"),
     ):
         (folder / "pom.xml").write_text(text)
         output = clone.shell("mvn -B test -Dtest=OAuthTest", folder)

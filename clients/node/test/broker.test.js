@@ -129,7 +129,7 @@ test("a test that times out gets the report", () => {
       await kafka.use(t);
       await kafka.waitForRecords("a", 1, { timeoutMs: 3000 });
     }))`);
-  assert.match(output, /timed out[^]*a-0: start 0/);
+  assert.match(output, /a-0: start 0[^]*timed out/);
 });
 
 test("a shared broker recovers after each test", async (t) => {
