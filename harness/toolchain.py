@@ -15,6 +15,7 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
@@ -452,15 +453,24 @@ def _build(command: list[str], folder: Path) -> None:
         )
 
 
-def installed_python(*requirements: str) -> Path:
-    """Install `requirements` once and return their folder for PYTHONPATH. Raises ToolchainMissingError."""
-    target = cache_dir() / "-".join(("python", *requirements))
+def oldest_python() -> Path:
+    """Return the oldest supported interpreter. Raises ToolchainMissingError."""
+    return conda_program("python=3.14", "python3")
+
+
+def installed_python(*requirements: str, wheels_for: str = sysconfig.get_python_version()) -> Path:
+    """Install `requirements` once and return their folder for PYTHONPATH. Raises ToolchainMissingError.
+
+    Args:
+        wheels_for: a version of Python. Any other version can use only the wheels' pure Python code.
+    """
+    target = cache_dir() / "-".join(("python", wheels_for, *requirements))
     with locked("python-packages"):
         if not target.is_dir():
             partial = target.with_suffix(".partial")
             shutil.rmtree(partial, ignore_errors=True)
-            # Old releases have no wheels for new interpreters, which then use their pure Python code.
-            options = ["--no-deps", "--only-binary=:all:", "--python-version=3.11", f"--target={partial}"]
+            options = ["--no-deps", "--only-binary=:all:", f"--python-version={wheels_for}"]
+            options.append(f"--target={partial}")
             _build([sys.executable, "-m", "pip", "install", *options, *requirements], cache_dir())
             partial.rename(target)
     return target

@@ -3,6 +3,8 @@
 import re
 import shlex
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -348,7 +350,11 @@ def test_a_time_limit_ends_a_rerun_that_blocks_in_c_or_sleeps(tmp_path, library,
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_time_limit_ends_a_rerun_in_the_poll_of_an_older_confluent_kafka(tmp_path, monkeypatch):
-    monkeypatch.setenv("PYTHONPATH", str(toolchain.installed_python("confluent-kafka==2.11.1")))
+    """Signals do not interrupt its poll before 2.13, and those versions have no wheels for Python 3.15."""
+    subprocess.check_call([toolchain.oldest_python(), "-m", "venv", venv := tmp_path / ".venv"])
+    packages = [toolchain.TESTS.parent, "pytest", "confluent-kafka==2.12.2"]
+    subprocess.check_call([venv / "bin/pip", "install", "--quiet", *packages])
+    monkeypatch.setattr(sys, "executable", str(venv / "bin/python"))
     hang = "import confluent_kafka as ck; ck.Consumer({'group.id': 'g'}).poll()"
     (tmp_path / "test_user.py").write_text(SENDING + BLOCKED_TEST % ("CDLL", hang))
     done, _ = explore(tmp_path, "--kafka-explore-timeout=1")

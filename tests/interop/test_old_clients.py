@@ -36,7 +36,7 @@ asyncio.run(main())
     ],
 )
 def test_old_python_clients_read_a_zstd_topic(name, version, dependency, program, bootstrap, make_topic):
-    packages = toolchain.installed_python(f"{name}=={version}", dependency)
+    packages = toolchain.installed_python(f"{name}=={version}", dependency, wheels_for="3.11")
     topic = make_topic("old-zstd", 1, {"compression.type": "zstd"})
     runner(bootstrap)("produce", topic, stdin=b"tea\nmilk\nsugar\n")
     command = [sys.executable, "-c", program, bootstrap, topic]
