@@ -151,7 +151,7 @@ func installHint() string {
 	case own.SHA256[platform()] != "":
 		return "add the release's Go modules to GOPROXY and leave BARNABAS_BIN unset, or set it to the program's path"
 	case platform() == "musl-x86_64" || platform() == "musl-aarch64":
-		file = strings.Replace(platform(), "musl-", "-cp311-abi3-musllinux_1_2_", 1) + ".whl"
+		file = strings.Replace(platform(), "musl-", "-cp314-abi3-musllinux_1_2_", 1) + ".whl"
 	}
 	command := "pipx install './barnabas-" + own.Version + file + "[web,registry,testing]'"
 	return fmt.Sprintf("there is no bundle for %s. In the release's folder, run `%s` %s", platform(), command, orElse)

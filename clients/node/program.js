@@ -76,7 +76,7 @@ function installHint() {
     );
   }
   const file = /^musl-(x86_64|aarch64)$/.test(platform())
-    ? `${platform().replace("musl-", "-cp311-abi3-musllinux_1_2_")}.whl`
+    ? `${platform().replace("musl-", "-cp314-abi3-musllinux_1_2_")}.whl`
     : ".tar.gz";
   const command = `pipx install './barnabas-${release.version}${file}[web,registry,testing]'`;
   return `there is no bundle for ${platform()}. In the release's folder, run \`${command}\` ${orElse}`;

@@ -1,14 +1,13 @@
 """The oldest versions that pyproject.toml allows work, and installing keeps an application's packages."""
 
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 
-from harness import kerberos
+from harness import kerberos, toolchain
 
 ROOT = Path(__file__).resolve().parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -56,7 +55,8 @@ def floor(requirement):
 
 
 def environment(folder, *packages):
-    subprocess.check_call([sys.executable, "-m", "venv", folder])
+    """Use the oldest Python, since the oldest packages may have no wheels for a newer one."""
+    subprocess.check_call([toolchain.oldest_python(), "-m", "venv", folder])
     subprocess.check_call([folder / "bin/pip", "install", "--quiet", *packages])
     return folder / "bin"
 
@@ -90,8 +90,8 @@ def test_the_oldest_allowed_dependencies_pass_the_tests_that_use_them(wheel, tmp
 
 
 @pytest.mark.slow
-def test_pydantic_2_7_still_works_after_barnabas_is_installed_beside_it(wheel, tmp_path):
-    programs = environment(tmp_path, "pydantic==2.7.0")
+def test_pydantic_2_12_still_works_after_barnabas_is_installed_beside_it(wheel, tmp_path):
+    programs = environment(tmp_path, "pydantic==2.12.0")
     subprocess.check_call([programs / "pip", "install", "--quiet", wheel])
     script = (
         "import pydantic\n"
@@ -99,6 +99,6 @@ def test_pydantic_2_7_still_works_after_barnabas_is_installed_beside_it(wheel, t
         "order = pydantic.create_model('Order', id=(int, ...))(id='7')\n"
         "print(pydantic.VERSION, order.id, full_matcher('ord.*')('orders'))"
     )
-    assert subprocess.check_output([programs / "python", "-c", script], text=True) == "2.7.0 7 True\n"
+    assert subprocess.check_output([programs / "python", "-c", script], text=True) == "2.12.0 7 True\n"
     subprocess.check_call([programs / "pip", "check"])
     subprocess.check_call([programs / "barnabas", "run", "--topic", "orders", "--", "true"])

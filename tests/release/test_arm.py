@@ -40,11 +40,11 @@ def test_the_smoke_suite_passes_on_the_arm_bundle(dist):
 
 
 def test_the_smoke_suite_passes_on_the_arm_wheel_with_the_oldest_python(dist, tmp_path):
-    prefix = release.conda_environment(tmp_path / "python", "linux-aarch64", "python=3.11")
+    prefix = release.conda_environment(tmp_path / "python", "linux-aarch64", "python=3.14")
     (wheel,) = dist.glob("*manylinux*aarch64.whl")
     release.install_wheels(
-        "--python-version=3.11", "--python-platform=aarch64-manylinux_2_28",
-        f"--target={prefix}/lib/python3.11/site-packages", f"{wheel}[web,registry,testing]",
+        "--python-version=3.14", "--python-platform=aarch64-manylinux_2_28",
+        f"--target={prefix}/lib/python3.14/site-packages", f"{wheel}[web,registry,testing]",
     )  # fmt: skip
-    emulate(python := prefix / "bin/python3.11")
+    emulate(python := prefix / "bin/python3.14")
     release.smoke("env", "-u", "PYTHONPATH", python, "-P", "-m", "barnabas")

@@ -38,7 +38,7 @@ def test_every_file_has_its_checksum(dist):
 
 @pytest.mark.parametrize("tag", WHEEL_TAGS)
 def test_each_wheel_has_the_extension_and_installs_on_its_platform(dist, tag, tmp_path):
-    wheel = dist / f"barnabas-{VERSION}-cp311-abi3-{tag}.whl"
+    wheel = dist / f"barnabas-{VERSION}-cp314-abi3-{tag}.whl"
     names = [name for name in zipfile.ZipFile(wheel).namelist() if name.endswith((".so", ".pyd"))]
     assert names == [f"barnabas/native/_speedups.{'pyd' if tag == 'win_amd64' else 'abi3.so'}"]
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "--no-index"]

@@ -115,12 +115,12 @@ def launcher(dist, tmp_path_factory):
 
 
 def test_the_smoke_suite_passes_on_the_bundle(wine, launcher, tmp_path):
-    release.smoke(windows_path(launcher), python=[*wine.command, python_with(tmp_path, "3.13")])
+    release.smoke(windows_path(launcher), python=[*wine.command, python_with(tmp_path, "3.14")])
 
 
 def test_the_smoke_suite_passes_on_the_wheel_with_the_oldest_python(wine, dist, tmp_path):
     (wheel,) = dist.glob("*win_amd64.whl")
-    python = python_with(tmp_path, "3.11", f"{wheel}[web,registry,testing]")
+    python = python_with(tmp_path, "3.14", f"{wheel}[web,registry,testing]")
     also = ["tests/testing/test_any_platform.py"]
     release.smoke(windows_path(python), "-P", "-m", "barnabas", python=[*wine.command, python], options=also)
 
@@ -172,7 +172,7 @@ def java(wine, dist, folder):
     env = libraries.environment() | {"RELEASES": dist.as_uri()}
     subprocess.run(["mvn", *goal, f"-Dmaven.repo.local={repository}"], cwd=folder, env=env, check=True)
     shutil.rmtree(repository / "barnabas")
-    installed = release.conda_environment(folder / "jdk", "win-64", "openjdk=17")
+    installed = release.conda_environment(folder / "jdk", "win-64", "openjdk=25")
     program = installed / "Library/lib/jvm/bin/java.exe"
     upstream = toolchain.conda_program("maven", "mvn")  # Debian's lacks the libraries for Windows
     home = windows_path(upstream.resolve().parents[1])

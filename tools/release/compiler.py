@@ -35,4 +35,4 @@ def launcher(target: Target, interpreter: str, output: Path) -> None:
 
 
 def _compile(zig_target: str, arguments: list[str], cwd: Path, output: Path) -> None:
-    run_module("ziglang", "cc", "-std=c23", "-target", zig_target, "-s", *arguments, "-o", output, cwd=cwd)
+    run_module("ziglang", "cc", "-std=gnu23", "-target", zig_target, "-s", *arguments, "-o", output, cwd=cwd)

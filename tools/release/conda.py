@@ -14,8 +14,10 @@ from tools.release.workspace import CACHE, HERE, ReleaseError, empty_folder, run
 
 LOCK = HERE / "conda.lock"
 
-BUNDLED_PYTHON = "3.13"
-OLDEST_PYTHON = "3.11"
+BUNDLED_PYTHON = "3.14"
+"""conda-forge has no 3.15 for macOS or Windows."""
+
+OLDEST_PYTHON = "3.14"
 """The extension is compiled with its headers, so that it runs on every supported version."""
 
 _BUNDLED = {

@@ -68,7 +68,7 @@ def _compile(files: Files) -> Files:
 def _maven() -> list[str | Path]:
     javac = shutil.which("javac")
     found = javac and shutil.which("mvn") and re.search(r"javac (\d+)", run(javac, "-version"))
-    return ["mvn"] if found and int(found[1]) >= 17 else [*conda.tools("maven", "openjdk=17"), "mvn"]
+    return ["mvn"] if found and int(found[1]) >= 25 else [*conda.tools("maven", "openjdk=25"), "mvn"]
 
 
 def _library_pom(version: str, bundles: Sequence[Bundle]) -> str:

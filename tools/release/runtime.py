@@ -21,7 +21,7 @@ _UNUSED_STDLIB = shutil.ignore_patterns(
     "__pycache__", "site-packages", "config-*", "test", "ensurepip", "venv", "pydoc_data", "idlelib",
     "turtle*", "tkinter", "_tkinter.*", "curses", "_curses*", "readline.*",
     "_pyrepl", "dbm", "_dbm.*", "_uuid.*", "_test*", "_ctypes_test.*", "xx*", "_xx*",
-    "_wmi.pyd", "winsound.pyd", "*.ico", "*.pdb",
+    "zstd", "_zstd.*", "_remote_debugging.*", "_wmi.pyd", "winsound.pyd", "*.ico", "*.pdb",
 )  # fmt: skip
 """`platform` has a fallback for `_wmi`, whose queries can hang, and abort under Wine."""
 

@@ -66,7 +66,7 @@ final class Program {
     }
     String file =
         platform.matches("musl-(x86_64|aarch64)")
-            ? platform.replace("musl-", "-cp311-abi3-musllinux_1_2_") + ".whl"
+            ? platform.replace("musl-", "-cp314-abi3-musllinux_1_2_") + ".whl"
             : ".tar.gz";
     return "There is no bundle for %s. In the release's folder, run `pipx install './barnabas-%s%s[web,registry,testing]'`"
             .formatted(platform, VERSION, file)
