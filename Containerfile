@@ -1,4 +1,4 @@
-ARG PYTHON=3.13
+ARG PYTHON=3.15
 
 # The full image has the compiler for the C extension, and Kerberos's headers.
 FROM docker.io/library/python:${PYTHON} AS build

@@ -1,6 +1,6 @@
 """Builds the Containerfile without a container engine or a registry.
 
-buildah runs in a chroot, and Debian with its own Python stands in for the two `python` base images.
+buildah runs in a chroot, and Debian with conda-forge's Python stands in for the two `python` base images.
 """
 
 import subprocess
@@ -30,7 +30,7 @@ class Buildah:
             self.call("copy", "--quiet", base, root, "/")
             self.call("config", f"--env=PATH={debian.PATH}", base)
             if Path(f"{root}{debian.TRUSTED}").exists():
-                self.call("config", f"--env=PIP_CERT={debian.TRUSTED}", base)
+                self.call("config", f"--env=PIP_CERT={debian.TRUSTED}", f"--env=CC={debian.COMPILER}", base)
             self.call("commit", "--quiet", "--rm", base, f"docker.io/library/python:{tag}")
         options = [f"--build-arg={one}" for one in ("PYTHON=stand-in", *build_arguments)]
         self.call(

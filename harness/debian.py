@@ -1,4 +1,4 @@
-"""Debian 12 in a folder, from the distribution's own packages. It needs root, debootstrap and unshare."""
+"""Debian 12 in a folder, with conda-forge's Python. It needs root, debootstrap, unshare and micromamba."""
 
 import hashlib
 import shutil
@@ -13,6 +13,10 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 TRUSTED = "/trusted.pem"
 """The certificates that this machine trusts, for pip. Only `full` and what derives from it have the file."""
 
+PYTHON, PYTHON_PREFIX = "3.15", "/usr/local/python"
+COMPILER = "clang-19"
+"""Debian 12's GCC cannot compile C23."""
+
 INSTALL = "apt-get -qq -o Dpkg::Options::=--force-unsafe-io install --no-install-recommends"
 
 SLIM = f"""
@@ -21,9 +25,10 @@ chmod +x /usr/sbin/policy-rc.d
 printf 'path-exclude=/usr/share/%s/*\\n' doc locale man > /etc/dpkg/dpkg.cfg.d/no-documents
 rm -rf /usr/share/doc/* /usr/share/locale/* /usr/share/man/*
 apt-get -qq update
-{INSTALL} python3 python-is-python3 ca-certificates
+{INSTALL} ca-certificates
+for name in python python3 python{PYTHON}; do ln -s {PYTHON_PREFIX}/bin/$name /usr/local/bin; done
 """
-FULL = f"apt-get -qq update\n{INSTALL} python3-venv python3-pip python3-dev gcc libc6-dev libkrb5-dev curl"
+FULL = f"apt-get -qq update\n{INSTALL} {COMPILER} libc6-dev libkrb5-dev curl"
 
 
 def run_inside(root: Path, script: str, mounts: Mapping[Path, str] | None = None) -> str:
@@ -36,6 +41,7 @@ def run_inside(root: Path, script: str, mounts: Mapping[Path, str] | None = None
         "DEBIAN_FRONTEND=noninteractive",
         f"PIP_CERT={TRUSTED}",
         "PIP_NO_CACHE_DIR=1",
+        f"CC={COMPILER}",
     ]
     inside = ["chroot", root, "env", "-i", *variables, "bash", "-ec", script]
     command = [*isolated, "sh", "-ec", binding, "sh", *pairs, "--", *inside]
@@ -68,16 +74,19 @@ def derived(name: str, parent: Path, script: str, files: Mapping[str, str] | Non
 
 
 def slim() -> Path:
-    """Debian with its Python, like the `python:slim` images."""
+    """Debian with Python, like the `python:slim` images."""
 
     def bootstrap(root: Path) -> None:
         command = ["debootstrap", "--variant=minbase", "bookworm", root]
         subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
+        conda = ["micromamba", "create", "--quiet", "--yes", "--override-channels", "--channel=conda-forge"]
+        conda += ["--always-copy", f"--prefix={root}{PYTHON_PREFIX}", f"--relocate-prefix={PYTHON_PREFIX}"]
+        subprocess.run([*conda, f"python={PYTHON}", "pip"], check=True)
 
-    return derived("slim", cached("minimal", "bookworm", bootstrap), SLIM)
+    return derived("slim", cached("minimal", f"bookworm {PYTHON}", bootstrap), SLIM)
 
 
 def full() -> Path:
-    """The same with pip and a compiler, like the `python` images."""
+    """The same with a compiler, like the `python` images."""
     trusted = Path(ssl.get_default_verify_paths().cafile).read_text()
     return derived("full", slim(), FULL, {TRUSTED: trusted})

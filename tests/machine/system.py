@@ -13,8 +13,10 @@ RELEASED = "36c4382e"
 
 PACKAGES = (
     "systemd systemd-sysv udev dbus kmod iproute2 procps qemu-guest-agent tiny-initramfs-core cpio "
-    "e2fsprogs xfsprogs docker.io docker-compose iptables apparmor kcat"
+    "e2fsprogs xfsprogs docker.io docker-compose iptables apparmor kcat python3-venv python3-dev"
 )
+"""The guide of RELEASED installs on Debian's Python."""
+
 INSTALL = f"""
 apt-get -qq update
 {debian.INSTALL} {PACKAGES}
@@ -54,7 +56,7 @@ BUILDING_LINES = re.compile(r"(?m)^release=.*\n.* -m venv .*\n.*/pip\" install .
 WITH_REGISTRY = "/opt/barnabas/with-registry"
 INSTALL_WITH_REGISTRY = f"""
 cd /opt/clones/new
-/usr/bin/python3 -m venv {WITH_REGISTRY}
+python{debian.PYTHON} -m venv {WITH_REGISTRY}
 {WITH_REGISTRY}/bin/pip install --quiet --constraint constraints.txt '.[web,registry]'
 """
 
