@@ -26,9 +26,25 @@ jobs:
         with:
           fetch-depth: 0 # some tests run earlier releases
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: examples/go/go.mod
+          cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # Ubuntu's default GCC cannot compile C23.
+      - run: for name in cc gcc; do sudo ln -s /usr/bin/gcc-14 "/usr/local/bin/$name"; done
       # As root, the tests install the packages that they lack, and can create network namespaces.
       - run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"

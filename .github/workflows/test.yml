@@ -25,5 +25,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: ./dev test
+        env:
+          CC: ${{ runner.os == 'Linux' && 'gcc-14' || 'cc' }} # Ubuntu's default GCC cannot compile C23
