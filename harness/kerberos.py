@@ -1,6 +1,7 @@
-"""Kerberos for tests: MIT's programs and python-gssapi from conda-forge, and a realm with a running KDC."""
+"""Kerberos for tests: MIT's programs from conda-forge, python-gssapi built for them, and a realm with a running KDC."""
 
 import os
+import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -21,8 +22,7 @@ BROKER = "kafka/localhost"
 
 
 def _prefix() -> Path:
-    python = "python={}.{}".format(*sys.version_info)
-    return toolchain.conda_program(f"python-gssapi cyrus-sasl {python}", "kinit").parent.parent
+    return toolchain.conda_program("krb5 cyrus-sasl", "kinit").parent.parent
 
 
 def build_environment() -> dict[str, str]:
@@ -31,14 +31,29 @@ def build_environment() -> dict[str, str]:
     return {"GSSAPI_KRB5CONFIG": str(prefix / "bin/krb5-config"), "LDFLAGS": f"-Wl,-rpath,{prefix / 'lib'}"}
 
 
+def packages() -> Path:
+    """Return the folder of python-gssapi, compiled once for this interpreter. It has no wheels for Linux."""
+    target = _prefix() / f"gssapi-{sys.implementation.cache_tag}"
+    with toolchain.locked("gssapi"):
+        if not target.is_dir():
+            partial = target.with_suffix(".partial")
+            shutil.rmtree(partial, ignore_errors=True)
+            variables = [f"{name}={text}" for name, text in build_environment().items()]
+            variables.append("CFLAGS=-O0 -g0")  # optimizing takes most of the build's time
+            pip = [sys.executable, "-m", "pip", "install", "--no-cache-dir", f"--target={partial}"]
+            command = ["env", *variables, *pip, "--constraint=constraints.txt", "gssapi"]
+            toolchain.build(command, toolchain.TESTS.parent)
+            partial.rename(target)
+    return target
+
+
 @contextmanager
 def installed(scratch: Path) -> Iterator[Path]:
     """Let this process and its children import gssapi and find the KDC. Yield the packages' prefix."""
     try:
-        prefix = _prefix()
+        prefix, site = _prefix(), packages()
     except toolchain.ToolchainMissingError as error:
         toolchain.unavailable(str(error))
-    site = prefix / "lib/python{}.{}/site-packages".format(*sys.version_info)
     is_installed = PathFinder.find_spec("gssapi")  # an earlier test may have imported it from its own folder
     for module in () if is_installed else (*site.glob("decorator*"), site / "gssapi"):
         (scratch / module.name).symlink_to(module)

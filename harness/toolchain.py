@@ -301,7 +301,7 @@ def conda_program(package: str, program: str, folder: Path | None = None) -> Pat
                 "--override-channels",
                 "--channel=conda-forge",
             ]
-            _build([*command, "--prefix", str(target), *package.split()], cache_dir())
+            build([*command, "--prefix", str(target), *package.split()], cache_dir())
             (target / "installed").touch()
     return target / "bin" / program
 
@@ -314,7 +314,7 @@ def promtool() -> str:
         if not shutil.which("promtool", path=search) and shutil.which("apt-get"):
             target.mkdir(exist_ok=True)
             script = "(apt-get download promtool || apt-get download prometheus) && dpkg -x prom*.deb ."
-            _build(["sh", "-c", script], target)
+            build(["sh", "-c", script], target)
     if found := shutil.which("promtool", path=search):
         return found
     raise ToolchainMissingError("there is no promtool, which comes with Prometheus")
@@ -343,10 +343,10 @@ def installed_node(folder: Path, name: str) -> Path:
     package = folder / f"{name}.package.json"
     programs = sorted(folder.glob("*.js"))
     # librdkafka leaves out a codec whose headers are missing, so installing them must cause a rebuild.
-    build = package.read_bytes() + (b"zstd" if has_header("zstd.h") else b"")
-    content = b"\0".join([build, *(source.read_bytes() for source in programs)])
+    recipe = package.read_bytes() + (b"zstd" if has_header("zstd.h") else b"")
+    content = b"\0".join([recipe, *(source.read_bytes() for source in programs)])
     target = cache_dir() / f"node-{name}-{hashlib.sha256(content).hexdigest()[:12]}"
-    packages = cache_dir() / f"node-{name}-packages-{hashlib.sha256(build).hexdigest()[:12]}"
+    packages = cache_dir() / f"node-{name}-packages-{hashlib.sha256(recipe).hexdigest()[:12]}"
     with locked(f"node-{name}"):
         if not packages.is_dir():
             _npm_install(package, packages)
@@ -429,12 +429,13 @@ def built_librdkafka_tests(node_folder: Path) -> Path:
             ["make", "-j2", "-C", "src-cpp"],
             ["make", "-j2", "-C", "tests", "build"],
         ):
-            _build(command, partial)
+            build(command, partial)
         partial.rename(target)
     return target / "tests"
 
 
-def _build(command: list[str], folder: Path) -> None:
+def build(command: list[str], folder: Path) -> None:
+    """Run a step of an installation in `folder`. Raises ToolchainMissingError."""
     try:
         done = subprocess.run(
             command,
@@ -471,7 +472,7 @@ def installed_python(*requirements: str, wheels_for: str = sysconfig.get_python_
             shutil.rmtree(partial, ignore_errors=True)
             options = ["--no-deps", "--only-binary=:all:", f"--python-version={wheels_for}"]
             options.append(f"--target={partial}")
-            _build([sys.executable, "-m", "pip", "install", *options, *requirements], cache_dir())
+            build([sys.executable, "-m", "pip", "install", *options, *requirements], cache_dir())
             partial.rename(target)
     return target
 
@@ -486,7 +487,7 @@ def kafka_python_sources() -> Path:
         partial = target.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         partial.mkdir()
-        _build(
+        build(
             [
                 sys.executable, "-m", "pip", "download", "--quiet", "--no-deps",
                 "--no-binary", "kafka-python", f"kafka-python=={version}", "--dest", str(partial),

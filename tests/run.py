@@ -22,7 +22,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import console, toolchain
+from harness import console, kerberos, toolchain
 from harness.areas import AREA_OF_PATH
 from harness.rules import load_rules
 from tests.changes import Checkout, NoCheckoutError
@@ -140,6 +140,7 @@ TOOLCHAINS = (
         ("cluster", "install", "server/test_backup.py", "server/test_share_groups.py", "tiered"),
         prepare=lambda: toolchain.conda_program("minio-server", "minio"),
     ),
+    Toolchain("MIT Kerberos and python-gssapi", ("kerberos",), prepare=kerberos.packages),
     Toolchain("Prometheus", ("console/test_dashboard.py",), prepare=console.prometheus),
     Toolchain("Chromium and axe-core", ("console",), ("chromium",), console.axe_source),
     Toolchain(
