@@ -1,4 +1,4 @@
-"""Kerberos for tests: MIT's programs from conda-forge, python-gssapi built for them, and a realm with a running KDC."""
+"""Kerberos for tests: MIT's programs from conda-forge, python-gssapi, and a realm with a running KDC."""
 
 import os
 import shutil

@@ -25,5 +25,6 @@ def spring_project(name, folder, version, boot, has_kafka_test, more=()):
     if has_kafka_test:
         dependencies.append(dependency("org.springframework.kafka", "spring-kafka-test"))
     pom = (PROJECTS / "spring/pom.xml").read_text()
-    (project / "pom.xml").write_text(pom.format(boot=boot, dependencies="".join(dependencies)))
+    java = 25 if boot >= "3.5" else 17  # older ones cannot scan the classes of Java 25
+    (project / "pom.xml").write_text(pom.format(boot=boot, java=java, dependencies="".join(dependencies)))
     return project, project / "src/test/java/example"

@@ -7,7 +7,7 @@
   <version>1</version>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
-    <quarkus.version>4.0.2.1</quarkus.version>
+    <quarkus.version>3.38.1</quarkus.version>
   </properties>
   <dependencyManagement>
     <dependencies>

@@ -12,7 +12,7 @@
   <artifactId>spring</artifactId>
   <version>1</version>
   <properties>
-    <java.version>25</java.version>
+    <java.version>{java}</java.version>
   </properties>
   <dependencies>{dependencies}</dependencies>
 </project>
