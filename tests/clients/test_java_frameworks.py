@@ -27,7 +27,9 @@ def recipe(heading):
 def test_the_annotation_alone_connects_a_spring_boot_application(
     clone, version, tmp_path, boot, has_kafka_test
 ):
-    project, sources = spring_project("spring", tmp_path, version, boot, has_kafka_test)
+    # Spring Boot 2's own Kafka client cannot log in with SASL on Java 25.
+    more = [dependency("org.apache.kafka", "kafka-clients", "3.9.1")] if boot < "3" else []
+    project, sources = spring_project("spring", tmp_path, version, boot, has_kafka_test, more)
     (sources / "ServiceConnectionTest.java").unlink()
     if not has_kafka_test:
         (sources / "EmbeddedTest.java").unlink()

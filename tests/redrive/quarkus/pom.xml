@@ -7,7 +7,7 @@
   <version>1</version>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
-    <quarkus.version>3.38.1</quarkus.version>
+    <quarkus.version>3.33.2</quarkus.version>
   </properties>
   <dependencyManagement>
     <dependencies>
