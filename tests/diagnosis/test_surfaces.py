@@ -53,29 +53,6 @@ def wait_for_finding(bootstrap, accept, *options, group="billing"):
     return poll(findings, bool, "a finding", retry_on=AssertionError, pause_s=0.3)[0]
 
 
-def test_a_record_that_was_delivered_just_before_another_is_named(broker):
-    with Wire(int(broker.bootstrap_servers.rpartition(":")[2])) as wire:
-        wire.make_topic("pair", 2)
-    producer = Producer(broker.confluent_config)
-    with Consumer(MANUAL | broker.confluent_config) as consumer:
-        consumer.subscribe(["pair"])
-
-        def deliver(value, partition):
-            producer.produce("pair", value, partition=partition)
-            assert producer.flush(60) == 0
-            return consumer.poll(60)
-
-        for finished in [deliver("fine", 1), deliver("fine", 0)]:
-            consumer.commit(finished, asynchronous=False)
-            time.sleep(0.01)  # commits and records are timed in milliseconds
-        deliver("poison", 1)
-        deliver("later", 0)
-        finding = wait_for_finding(
-            broker.bootstrap_servers, lambda found: "Look first" in found["summary"], "--min-duration", "0"
-        )
-    assert (finding["partition"], finding["record"]["value"]) == (1, "poison")
-
-
 @pytest.mark.extended
 def test_the_command_the_report_and_a_timeout_give_the_same_diagnosis(broker):
     with blocked(broker.confluent_config):

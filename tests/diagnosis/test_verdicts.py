@@ -249,41 +249,6 @@ def test_a_record_that_arrived_alone_after_the_member_had_caught_up_is_named():
     assert "Look first at t-1 offset 20" in finding.summary
 
 
-def delivered(response, *, age_ms, committed_ms, connection="c"):
-    """A partition that was caught up at offset 20. `response` carried that record; None if none has."""
-    reader = replace(READ_ALL, connection=connection, deliveries=[(20, response)])
-    if response is None:
-        reader = replace(READ_ALL, offset=20, sent_high_watermark=20)
-    return {
-        "commits": [(NOW - committed_ms - 4000, 19), (NOW - committed_ms, 20)],
-        "ends": [(NOW - committed_ms - 4001, 19), (NOW - committed_ms - 1, 20), (NOW - age_ms + 500, 50)],
-        "record": record(20)._replace(timestamp_ms=NOW - age_ms),
-        "readers": [reader],
-    }
-
-
-@pytest.mark.parametrize(
-    ("oldest", "other", "named"),
-    [
-        pytest.param({}, {}, 0, id="alone, 0.1 s earlier"),
-        pytest.param({}, {"response": None}, 0, id="the others are not sent yet"),
-        pytest.param({"age_ms": 60_115, "committed_ms": 60_120}, {}, 0, id="alone, before the last commit"),
-        pytest.param({"response": 3}, {}, 1, id="a newer record came first"),
-        pytest.param({}, {"response": 1}, None, id="together"),
-        pytest.param({}, {"response": 1, "age_ms": 57_000}, None, id="together, although 3 s older"),
-        pytest.param({}, {"connection": "d"}, None, id="on two connections"),
-        pytest.param({}, {"committed_ms": 60_100}, None, id="a timer commits all partitions at once"),
-        pytest.param({}, {"committed_ms": 65_100}, None, id="a timer commits every five seconds"),
-    ],
-)
-def test_the_order_of_delivery_decides_between_records_that_arrived_close_together(oldest, other, named):
-    oldest = delivered(**{"response": 1, "age_ms": 60_000, "committed_ms": 60_100} | oldest)
-    other = {"response": 2, "age_ms": 59_900, "committed_ms": 60_110} | other
-    last = other | {"response": other["response"] and 4}
-    (finding,) = diagnose(with_partitions(oldest, delivered(**other), delivered(**last))).problems
-    assert finding.partition == named
-
-
 def test_a_reset_is_no_progress_but_the_same_commits_of_a_consumer_without_membership_are():
     left = {"members": (), "state": "Empty", "changes": [change(900, "joined"), change(58, "left")]}
     moved = flow(lambda at_s: 100 + 10 * at_s, lambda _: 20) | {"commits": trail((60, 19), (2, 20))}

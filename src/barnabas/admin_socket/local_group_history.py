@@ -309,7 +309,6 @@ def reader_rows(
             optional["unanswered_retransmissions"] = count
         for (topic, number), position in list(fetcher.positions.items()):
             if topic in topics:
-                traced = services.fetch_history.traced.get((connection, topic, number), {})
                 yield {
                     "topic": topic,
                     "partition": number,
@@ -336,7 +335,6 @@ def reader_rows(
                     "repeats": position.repeats,
                     "repeated_offset": position.repeated_offset,
                     "repeated_ms": position.repeated_ms + to_wall_ms,
-                    "deliveries": list(traced.items()),
                 } | optional
 
 

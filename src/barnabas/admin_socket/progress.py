@@ -28,8 +28,6 @@ _PAUSE_MS_MIN: Final = 1000
 _PAUSE_MS_MAX: Final = 20_000
 _PAUSE_US_PER_ENTRY: Final = 250
 _TRAIL_INTERVAL_MS: Final = 4000
-_STILL_MS: Final = 1000
-"""Younger commits are not traced. That spares the search for every consumer that commits as it goes."""
 
 LONG_INTERVAL_MS: Final = 30_000
 _LONG_POINTS_MAX: Final = 32
@@ -133,7 +131,6 @@ class ProgressSampler:
             self._trails_due_ms = services.clock.monotonic_ms() + _TRAIL_INTERVAL_MS
             yield from self.ends.update(self._ends())
             yield from self.commits.update(self._commits())
-            yield from self._trace_waiting_records()
             work += len(self.ends) + len(self.commits)
         if services.clock.monotonic_ms() >= self._long_due_ms:
             self._long_due_ms = services.clock.monotonic_ms() + LONG_INTERVAL_MS
@@ -143,17 +140,6 @@ class ProgressSampler:
             if services.made_groups is not None:
                 yield from self.long_commits.update(self._commits())
         self.start(min(max(work * _PAUSE_US_PER_ENTRY // 1000, _PAUSE_MS_MIN), _PAUSE_MS_MAX))
-
-    def _trace_waiting_records(self) -> Steps[None]:
-        services = self._services
-        waiting: dict[tuple[str, int], set[int]] = {}
-        until_ms = services.timeline.steady_ms() - _STILL_MS
-        for (_, topic, number), moved_ms, offset in islice(self._commits(), TRAILS_MAX):
-            partition = services.replicas.partitions.by_name.get((topic, number))
-            if partition and moved_ms <= until_ms and offset < partition.high_watermark:
-                waiting.setdefault((topic, number), set()).add(offset)
-            yield None
-        yield from services.fetch_history.trace(waiting)
 
     def _fetched(self) -> set[tuple[str, int]]:
         return {
@@ -200,7 +186,7 @@ class ProgressSampler:
             "sampled_since_ms": self.began_ms + stepped_ms,
         }
 
-    def _commits(self) -> Iterator[tuple[tuple[str, str, int], int, int]]:
+    def _commits(self) -> Iterator[tuple[Hashable, int, int]]:
         # The group of a consumer that assigns partitions itself is empty.
         for is_empty, shard in product((False, True), self._services.groups.active_shards()):
             for group_id in [name for name, group in shard.groups.items() if group.is_empty == is_empty]:

@@ -5,17 +5,13 @@ was computed anyway, and `sample` turns a connection's last few responses into p
 Counts are therefore lower bounds, but a connection's last fetch is never missed.
 
 Records count as sent when they have arrived: at the connection's next fetch, or when someone asks.
-
-A client keeps fetching while its handler is blocked, so the responses that matter are soon far from the last.
-`trace` finds those that carried the records at committed offsets, and remembers them until the offsets move.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
@@ -45,18 +41,6 @@ OFFSETS: Final = Struct("=qq")
 
 Response = tuple[int, FetchParams, Sequence[FetchPartition] | bytes, bytes, int, int]
 """When its request arrived in µs, its parameters, partitions, their OFFSETS, API version and session id."""
-
-_RECENT_MAX: Final = 4096
-"""Responses with records, of all connections. Between two traces, this lasts for about 700 a second."""
-
-_TRACED_ROOM_BYTES_MAX: Final = 32 * OFFSETS.size
-"""Connections with more partitions are not traced, so that the recent responses take at most about 32 MiB."""
-
-_TRACED_OFFSETS_MAX: Final = 20_000
-"""Of all connections together. Any reader of a partition may be a member of any group that commits in it."""
-
-_Offsets = dict[tuple[str, int], list[int]]
-"""By topic and partition."""
 
 
 @dataclass(slots=True)
@@ -161,8 +145,6 @@ class FetchHistory:
         fetchers: by connection id.
         decode: returns the partitions that the fast path left encoded, given the API version.
         overflow_ms: when a fetch was last left out for lack of room.
-        traced: by connection id, topic and partition: for a committed offset, when the fetch that got its
-            record arrived, in monotonic µs. Records of one response have the same time.
     """
 
     def __init__(self) -> None:
@@ -170,8 +152,6 @@ class FetchHistory:
         self.decode: Callable[[int, bytes], Sequence[FetchPartition]] = lambda *_: ()
         self.overflow_ms: int | None = None
         self.reserved = 0
-        self.traced: dict[tuple[str, str, int], dict[int, int]] = {}
-        self._recent: deque[tuple[str, Response]] = deque(maxlen=_RECENT_MAX)
         self._closed: deque[str] = deque()
         self._topics_version = -1
 
@@ -185,8 +165,7 @@ class FetchHistory:
         records_bytes: int,
     ) -> None:
         """Note a response to a consumer. `offsets` has OFFSETS for each of the partitions."""
-        connection_id = context.connection.id
-        fetcher = self.fetchers.get(connection_id)
+        fetcher = self.fetchers.get(context.connection.id)
         if fetcher is None or len(offsets) > fetcher.room_bytes:
             fetcher = self._admit(context, params, len(offsets) // OFFSETS.size)
             if fetcher is None:
@@ -195,8 +174,6 @@ class FetchHistory:
         response = context.received_us, params, partitions, offsets, context.api_version, session_id
         if records_bytes:
             fetcher.deliveries.append(response)
-            if fetcher.room_bytes <= _TRACED_ROOM_BYTES_MAX:
-                self._recent.append((connection_id, response))
         else:
             fetcher.empty = response
 
@@ -284,24 +261,20 @@ class FetchHistory:
         return work
 
     def _apply(self, fetcher: Fetcher, response: Response, image: MetadataImage) -> int:
-        received_us, params, *_ = response
+        received_us, params, partitions, offsets, version, _ = response
         fetcher.confirm()
         fetcher.last_ms = received_us // 1000
         fetcher.max_wait_ms, fetcher.min_bytes = params.max_wait_ms, params.min_bytes
         fetcher.read_committed = params.isolation is FetchIsolation.TXN_COMMITTED
-        fetched = self._fetched_in(response)
-        for partition, (offset, high_watermark) in fetched:
+        if isinstance(partitions, bytes):
+            partitions = self.decode(version, partitions)
+        for partition, (offset, high_watermark) in zip(
+            partitions, OFFSETS.iter_unpack(offsets), strict=False
+        ):
             position = self._move(fetcher, partition, offset, image)
             if position is not None and high_watermark >= 0:
                 fetcher.note_records(position, high_watermark)
-        return len(fetched)
-
-    def _fetched_in(self, response: Response) -> list[tuple[FetchPartition, tuple[int, int]]]:
-        """Return each partition of a response with its OFFSETS."""
-        _, _, partitions, offsets, version, _ = response
-        if isinstance(partitions, bytes):
-            partitions = self.decode(version, partitions)
-        return list(zip(partitions, OFFSETS.iter_unpack(offsets), strict=False))
+        return len(partitions)
 
     def _move(
         self, fetcher: Fetcher, partition: FetchPartition, offset: int, image: MetadataImage
@@ -317,38 +290,6 @@ class FetchHistory:
             fetcher.confirm()
         position.offset, position.last_ms = offset, fetcher.last_ms
         return position
-
-    def trace(self, committed: Mapping[tuple[str, int], Collection[int]]) -> Steps[None]:
-        """Update `traced` for these offsets, which are by topic and partition, and forget all others."""
-        traced: dict[tuple[str, str, int], dict[int, int]] = {}
-        sought: dict[str, _Offsets] = {}
-        for connection_id, key, offset in islice(self._candidates(committed), _TRACED_OFFSETS_MAX):
-            sought.setdefault(connection_id, {}).setdefault(key, []).append(offset)
-            if (received_us := self.traced.get((connection_id, *key), {}).get(offset)) is not None:
-                traced.setdefault((connection_id, *key), {})[offset] = received_us
-            yield None
-        for connection_id, response in list(self._recent):
-            if not (offsets := sought.get(connection_id)):
-                continue
-            for partition, (fetch_offset, high_watermark) in self._fetched_in(response):
-                key = partition.topic, partition.partition
-                # A byte limit can end a response early, so the last fetch at or below an offset got it.
-                if ahead := [offset for offset in offsets.pop(key, ()) if offset >= fetch_offset]:
-                    offsets[key] = ahead
-                for offset in ahead:
-                    if offset < high_watermark:
-                        traced.setdefault((connection_id, *key), {})[offset] = response[0]
-            yield None
-        self.traced = traced
-
-    def _candidates(
-        self, committed: Mapping[tuple[str, int], Collection[int]]
-    ) -> Iterator[tuple[str, tuple[str, int], int]]:
-        """Yield each connection that may have got the record at a committed offset."""
-        for connection_id, fetcher in list(self.fetchers.items()):
-            if fetcher.is_open and fetcher.room_bytes <= _TRACED_ROOM_BYTES_MAX:
-                for key in fetcher.positions.keys() & committed.keys():
-                    yield from ((connection_id, key, offset) for offset in committed[key])
 
 
 def _take_oldest(fetcher: Fetcher) -> Response | None:

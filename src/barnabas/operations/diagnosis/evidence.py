@@ -48,8 +48,6 @@ class Reader:
     Attributes:
         is_of_group: whether the connection asked for this group's coordinator, if it asked for any.
         has_records, any_fetch_ms: about all partitions of the connection.
-        deliveries: for some committed offsets, a number for the response that carried the record. The numbers
-            rise with the responses of one connection.
         transfer: the connection's response that has not arrived. The `sent` fields leave it out.
         unanswered_retransmissions: of any response, with or without records; 0 unless the host is silent.
     """
@@ -77,7 +75,6 @@ class Reader:
     repeats: int = 0
     repeated_offset: int = -1
     repeated_ms: int = -1
-    deliveries: Sequence[tuple[int, int]] = ()
     transfer: Transfer | None = None
     unanswered_retransmissions: int = 0
 

@@ -30,9 +30,6 @@ SAMPLE_MS_MAX: Final = 25_000
 SAME_MOMENT_MS: Final = 2000
 """Requests this close together may be one action of a client, in any order."""
 
-PROMPT_COMMIT_MS: Final = 500
-"""Two commits this close together follow the records, not a timer. The shortest default interval is 1 s."""
-
 RECENT_MS: Final = 15_000
 """A client that still retries has done so within this time. Their backoffs end at 1 to 10 s."""
 

@@ -1,13 +1,12 @@
 """Judges each member against its own pace. `fetch_rules` then says why one does not move."""
 
-import math
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from barnabas.base.quantities import counted
-from barnabas.client.groups import GroupMember, TopicPartition
+from barnabas.client.groups import GroupMember
 from barnabas.operations.diagnosis import thresholds as limits
 from barnabas.operations.diagnosis.case import Case, name_of
 from barnabas.operations.diagnosis.evidence import PartitionEvidence
@@ -67,7 +66,7 @@ def _of_member(
     is_moving = any(map(case.is_moving, owned))
     caught_up_ms = _caught_up_ms(case, owned, waiting)
     found = []
-    suspect = _suspect(case, member, owned, waiting)
+    suspect = _suspect(case, owned, waiting)
     for partition in sorted(waiting, key=lambda partition: partition is not suspect):
         pace, silent_ms = member_pace, min(idle_ms, case.stuck_ms(partition))
         # A member with nothing else to do has left this partition behind, so its other commits are no excuse.
@@ -136,7 +135,7 @@ def _caught_up_ms(
 
 
 def _suspect(
-    case: Case, member: GroupMember, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+    case: Case, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
 ) -> PartitionEvidence | None:
     """Return the partition whose next record the member came to last, if the evidence singles one out.
 
@@ -145,62 +144,13 @@ def _suspect(
     """
     if len(waiting) == 1:
         return waiting[0]
-    if first := _arrived_alone(case, member, owned, waiting):
-        return first
     latest, *others = sorted(owned, key=case.idle_ms)
     idle_ms = case.idle_ms(latest)
+    if _age(case, waiting[1]) + limits.SAME_MOMENT_MS < _age(case, waiting[0]) <= idle_ms:
+        return waiting[0]  # it had caught up, and this record arrived alone
     is_only_latest = seen_commits(case, latest) and idle_ms < case.idle_ms(others[0])
     # A member reads on in the partition that it has just committed, if a record is there.
     return latest if is_only_latest and latest in waiting and _age(case, latest) >= idle_ms else None
-
-
-def _arrived_alone(
-    case: Case, member: GroupMember, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
-) -> PartitionEvidence | None:
-    """Return the partition whose next record reached the member before the others, once it had caught up."""
-    idle_ms = min(map(case.idle_ms, owned))
-    first, second, *_ = waiting
-    if order := _delivery_order(case, member, waiting):
-        first, second, *_ = sorted(waiting, key=lambda partition: order[partition.key])
-        if order[first.key] == order[second.key]:
-            return None
-        # Commits of earlier records may follow its arrival. Much later ones show that it was left behind.
-        if _commits_promptly(case, owned) and _age(case, first) <= idle_ms + limits.SAME_MOMENT_MS:
-            return first
-    # Close records may have come in one response, and a member that commits by a timer may be past the first.
-    return first if _age(case, second) + limits.SAME_MOMENT_MS < _age(case, first) <= idle_ms else None
-
-
-def _delivery_order(
-    case: Case, member: GroupMember, waiting: Sequence[PartitionEvidence]
-) -> dict[TopicPartition, float] | None:
-    """Return a rank for each partition's next record, which is equal for the records of one response.
-
-    Returns:
-        None unless one connection fetches all of them, and every rank is known. A record that has not been
-        sent ranks last.
-    """
-    order: dict[TopicPartition, float] = {}
-    connections = set()
-    for partition in waiting:
-        readers = [reader for reader in case.readers(partition, member) if reader.is_open]
-        connections |= {reader.connection for reader in readers}
-        if not readers or len(connections) > 1:
-            return None
-        reader, offset = readers[0], partition.next_offset
-        if (rank := dict(reader.deliveries).get(offset)) is not None:
-            order[partition.key] = rank
-        elif max(reader.offset, reader.sent_high_watermark) <= offset:
-            order[partition.key] = math.inf
-        else:
-            return None
-    return order if min(order.values()) < math.inf else None
-
-
-def _commits_promptly(case: Case, owned: Sequence[PartitionEvidence]) -> bool:
-    """Return whether a member's last two commits show that it commits records as it finishes them."""
-    ages_ms = sorted({case.idle_ms(partition) for partition in owned})
-    return len(ages_ms) > 1 and ages_ms[1] - ages_ms[0] <= limits.PROMPT_COMMIT_MS
 
 
 def _with_pace(finding: Finding, pace: Pace | None) -> Finding:
