@@ -157,7 +157,8 @@ class MemoryFile:
         if position > len(content):
             content.extend(bytes(position - len(content)))
         content[position : position + len(data)] = data
-        inode.pending.append((position, data))
+        # Tests fail allocations here, and CPython 3.15.1's `list.append` then frees its argument twice.
+        inode.pending += [(position, data)]
         inode.mtime_ms = self._disk.now_ms()
         return len(data)
 
