@@ -19,7 +19,6 @@ from barnabas.protocol.record_batch import (
 )
 from barnabas.protocol.records import Record
 from harness import toolchain
-from harness.jvm import java
 from tests.support.batch_records import BASE_TIMESTAMP, GOLDEN, build, golden_records, random_records
 from tests.support.efforts import amounts
 from tests.support.framings import FRAMINGS, Read, generated_batches
@@ -32,8 +31,16 @@ _READ_BY_CHANCE = {Codec.LZ4: rb"\x01\0\0\0", Codec.SNAPPY: rb"\x82SNA(?!PPY\0)"
 
 
 def _ask(*arguments: str) -> list[str]:
-    classes = toolchain.compiled_java(Path(__file__).parent / "batch_oracle")
-    command = java("BatchOracle", *arguments, classes=classes)
+    """Run the oracle on Java 17. Kafka supports it, and it reads gzip streams that Java 25 refuses."""
+    source = Path(__file__).parent / "batch_oracle" / "BatchOracle.java"
+    command = [
+        toolchain.old_java_command(),
+        "-Xmx512m",
+        "-cp",
+        toolchain.kafka_classpath(),
+        source,
+        *arguments,
+    ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
