@@ -181,8 +181,12 @@ class ReplicaFetcher:
         if not self._is_running:
             self._is_running = True
             self._call_later(0, self._fetch)
-        elif self._channel.in_flight == 1:
-            # Any request completes a fetch that is parked on a Barnabas leader (F33).
+        else:
+            self._end_parked_fetch()
+
+    def _end_parked_fetch(self) -> None:
+        """Any request completes a fetch that is parked on a Barnabas leader (F33)."""
+        if self._channel.in_flight == 1:
             self._send(m.MetadataRequest(topics=[]), lambda _: None)
 
     def _send(self, request: m.Message, on_response: OnResponse) -> None:
@@ -378,6 +382,7 @@ class ReplicaFetcher:
             self._changed[one.key] = None
             if one.partition.log.log_start_offset > start:
                 self._store_start(one, start)
+            self._end_parked_fetch()  # it has the old start, and a purge waits for the new one
 
         self._replicas.store_log_starts([one.partition], done)
 
