@@ -92,7 +92,11 @@ AREAS_OF_PACKAGE = {
 A package within `operations` or `cli` is listed by its own name.
 """
 
-PACKAGES_OF_OTHER_AREAS = {
+FURTHER_PACKAGES_OF_AREA = {
+    "repair": "cluster",
+    "stuck": "fetch",
+    "takeover": "config",
+    "interop": "config",
     "partitions": "handlers metadata",
     "java_twins": "exploration",
     "pasting": "exploration",
@@ -105,7 +109,7 @@ PACKAGES_OF_OTHER_AREAS = {
     "windows": "system",
     "machine": "container storage system",
 }
-"""An area that is among no package's nearest -> the packages whose change makes its pass stale."""
+"""Area -> the packages whose change makes its pass stale, although it is not among their three nearest."""
 
 AREA_OF_PATH = {TESTS / path: area for area, paths in AREAS.items() for path in paths.split()}
 
@@ -118,7 +122,7 @@ def package_of(source: Path) -> str:
 
 def packages_near(area: str) -> list[str]:
     nearest_to = [package for package, areas in AREAS_OF_PACKAGE.items() if area in areas.split()]
-    return nearest_to or PACKAGES_OF_OTHER_AREAS[area].split()
+    return nearest_to + FURTHER_PACKAGES_OF_AREA.get(area, "").split()
 
 
 def area_of(file: Path) -> str | None:

@@ -1,6 +1,7 @@
 """Run the areas of the slow tests in turn, with fresh seeds beside the fixed ones, and record each result."""
 
 import argparse
+import os
 import secrets
 import subprocess
 import sys
@@ -24,7 +25,8 @@ def clean_commit(root):
 
 def run_area(root, area, fresh_seeds):
     command = [sys.executable, "-m", "tests.run", "--area", area, "--fresh-seeds", str(fresh_seeds)]
-    return subprocess.call(command, cwd=root) == 0
+    environment = os.environ | {"BARNABAS_INTEROP": "required"}  # a skipped test proves nothing
+    return subprocess.call(command, cwd=root, env=environment) == 0
 
 
 def choose_fresh_seeds(before):
