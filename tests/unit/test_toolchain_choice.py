@@ -17,7 +17,7 @@ def prepared_for(*arguments):
         ("unit/storage", []),
         ("tiered/test_kills.py::test_one", ["MinIO"]),
         ("console", ["Prometheus", "Chromium and axe-core"]),
-        ("kerberos", ["kcat"]),
+        ("kerberos", ["MIT Kerberos and python-gssapi", "kcat"]),
     ],
 )
 def test_a_test_path_prepares_only_the_toolchains_that_it_needs(path, names):
