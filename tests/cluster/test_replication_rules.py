@@ -197,6 +197,72 @@ def test_r17_a_follower_that_crashes_keeps_a_purge_that_it_has_confirmed(stage, 
         assert stage.replica(2).log.log_start_offset == 3
 
 
+def with_three_synced_records(stage):
+    stage.produce(b"b", b"c")
+    stage.run_for(1000)
+    for node in (1, 2, 3):
+        stage.replica(node).log.flush()
+
+
+def start_after_a_power_failure(stage, node):
+    stage.kill(node, power=True)
+    with stage.holding(node, stage.state.leader):
+        stage.start(node)
+        return stage.replica(node).log.log_start_offset
+
+
+def test_r17_a_follower_that_missed_a_purge_stores_it_before_it_joins_the_isr(stage):
+    with_three_synced_records(stage)
+    stage.stop(2)
+    stage.run_for(500)
+    assert stage.result(1, requests.delete_records(TOPIC, 3)).low_watermark == 3
+    stage.start(2)
+    stage.run_until(lambda: 2 in stage.state.isr, every_ms=1)
+    assert start_after_a_power_failure(stage, 2) == 3
+
+
+def test_r17_a_follower_joins_the_isr_although_each_record_is_purged_at_once(stage):
+    stage.stop(2)
+    stage.run_for(500)
+    stage.start(2)
+    for end in range(2, 30):
+        assert stage.produce(b"b") == E.NONE
+        assert stage.result(1, requests.delete_records(TOPIC, end)).low_watermark == end
+    assert 2 in stage.state.isr
+
+
+def test_r17_a_follower_with_a_full_disk_keeps_a_purge_that_it_has_confirmed(stage):
+    with_three_synced_records(stage)
+    full = stage.replica(2).log.directory
+    is_full = property(lambda directory: directory is full, lambda *_: None)
+    with (
+        mock.patch.object(type(full), "is_full", is_full),
+        mock.patch.object(type(stage.services(2).replicas.grants), "append_fetched", return_value=0),
+    ):
+        stage.produce(b"d", acks=1)
+        assert stage.result(1, requests.delete_records(TOPIC, 3)).low_watermark == 3
+        assert stage.replica(2).log.log_end_offset == 3
+    assert start_after_a_power_failure(stage, 2) == 3
+
+
+def test_r17_a_new_leader_epoch_does_not_make_a_log_start_count_as_stored(stage):
+    with_three_synced_records(stage)
+    stage.replica(2).log.advance_log_start(3)  # as its own retention does
+    stage.ask(1, requests.reassign(TOPIC, 0, [3, 2, 1]))
+    stage.ask(3, m.ElectLeadersRequest(topic_partitions=None))
+    stage.run_for(1000)
+    assert stage.result(3, requests.delete_records(TOPIC, 3)).low_watermark == 3
+    assert start_after_a_power_failure(stage, 2) == 3
+
+
+def test_r17_a_follower_confirms_a_purge_without_waiting_for_a_second_fetch_to_expire(stage):
+    with_three_synced_records(stage)
+    for offset in (1, 2, 3):
+        began_ms = stage.now_ms
+        assert stage.result(1, requests.delete_records(TOPIC, offset)).low_watermark == offset
+        assert stage.now_ms - began_ms < 700  # replica.fetch.wait.max.ms is 500
+
+
 @pytest.mark.parametrize("start", [3, 4, 6])
 def test_r12_r17_a_follower_behind_the_log_start_restarts_there_kafka_9491(stage, start):
     stage.stop(3)

@@ -69,7 +69,7 @@ class Following:
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
         reported_start: the log start offset that the leader's session has.
-        stored_start: the log start offset to report while a newer one is being stored.
+        is_storing_start: its log start offset is being checkpointed.
         leader_start: the leader's log start offset in its last response.
     """
 
@@ -87,12 +87,7 @@ class Following:
     confirmed_gap: int = -1
     leader_start: int = -1
     reported_start: int = -1
-    stored_start: int | None = None
-
-    @property
-    def start_to_report(self) -> int:
-        start = self.partition.log.log_start_offset
-        return start if self.stored_start is None else min(start, self.stored_start)
+    is_storing_start: bool = False
 
 
 class _DoubtfulGapError(Exception):
@@ -210,7 +205,7 @@ class ReplicaFetcher:
             for key in self._changed:
                 if key in following:
                     following[key] = following.pop(key)
-        named, forgotten = defaultdict(list), defaultdict(list)
+        named, forgotten, unstored = defaultdict(list), defaultdict(list), []
         for key in following if is_full else self._changed:
             one = following.get(key)
             if one is None or one.is_paused or (one.lag and self._pause_if_throttled(one)):
@@ -222,7 +217,9 @@ class ReplicaFetcher:
                 log.watch.add(self)  # a fetch would acknowledge unsynced records
                 self._sync_wait = self._call_later(_SYNC_CHECK_MS, self.changed)
                 return
-            one.requested, one.reported_start = log.log_end_offset, one.start_to_report
+            one.requested, one.reported_start = log.log_end_offset, one.partition.stored_log_start()
+            if one.reported_start < log.log_start_offset and not one.is_storing_start:
+                unstored.append(one)
             named[key[0]].append(
                 m.FetchRequestFetchPartition(
                     partition=key[1],
@@ -239,6 +236,21 @@ class ReplicaFetcher:
             m.FetchRequestForgottenTopic(topic_id=t, partitions=p) for t, p in forgotten.items()
         ]
         self._send(request, self._received)
+        if unstored:
+            self._store_starts(unstored)
+
+    def _store_starts(self, partitions: list[Following]) -> None:
+        """Confirm a purge only once a crash cannot undo it, because this replica may lead next (R17)."""
+
+        def done() -> None:
+            for one in partitions:
+                one.is_storing_start = False
+                self._changed[one.key] = None
+            self._end_parked_fetch()  # it has the old starts, and a purge waits for the new ones
+
+        for one in partitions:
+            one.is_storing_start = True
+        self._replicas.store_log_starts([one.partition for one in partitions], done)
 
     def changed(self) -> None:
         """Fetch again, if the fetcher waits for a log's sync."""
@@ -365,26 +377,11 @@ class ReplicaFetcher:
             self._changed[one.key] = None
         if partition.follow_watermarks(data.high_watermark, data.log_start_offset):
             self._replicas.bounds_moved(partition)
-        if one.stored_start is None and log.log_start_offset > one.reported_start:
-            self._store_start(one, one.reported_start)
-        if one.start_to_report != one.reported_start:  # a purge waits for it
+        if log.log_start_offset != one.reported_start:  # a purge waits for it
             self._changed[one.key] = None
         one.lag = max(0, data.high_watermark - log.log_end_offset)
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
         one.has_fetched = True
-
-    def _store_start(self, one: Following, stored: int) -> None:
-        """Confirm a purge only once a crash cannot undo it, because this replica may lead next (R17)."""
-        one.stored_start, start = stored, one.partition.log.log_start_offset
-
-        def done() -> None:
-            one.stored_start = None
-            self._changed[one.key] = None
-            if one.partition.log.log_start_offset > start:
-                self._store_start(one, start)
-            self._end_parked_fetch()  # it has the old start, and a purge waits for the new one
-
-        self._replicas.store_log_starts([one.partition], done)
 
     def _confirm_gap(self, one: Following, data: Any) -> Steps[None]:
         """Ask for a batch by the offset that it claims. If that is wrong, the leader returns another (R27).

@@ -65,6 +65,7 @@ class Partition:
         "_high_watermark",
         "_rules",
         "_rules_config",
+        "_stored_start",
         "is_stuck",
         "leader_epoch",
         "leader_epoch_start_offset",
@@ -107,6 +108,7 @@ class Partition:
             min(max(high_watermark, log.local_log_start_offset), log.log_end_offset)
         )
         log.high_watermark_advanced(self._high_watermark.message_offset)
+        self._stored_start = log.log_start_offset
         self.traffic = PartitionTraffic()
         self.quiet_readers: QuietReaders | None = None
         self._rules_config: LogConfig | None = None  # the rules are built on first use
@@ -541,6 +543,15 @@ class Partition:
                 log.advance_log_start(min(log_start_offset, self.high_watermark), is_proven=False)
         return moved
 
+    def stored_log_start(self) -> int:
+        """Return the log start offset below which a crash cannot bring records back (R17)."""
+        self._stored_start = min(self._stored_start, self.log.log_start_offset)  # a restart can lower it
+        return self._stored_start
+
+    def log_start_stored(self, offset: int) -> None:
+        if self.log.directory.online:
+            self._stored_start = offset
+
     def divergence(self, epoch: int, leader_end_offset: int) -> int:
         """Return the offset to truncate to: the lower of `epoch`'s local and leader's end offsets (R11)."""
         _, own_end_offset = self.log.leader_epochs.end_offset_for(epoch, self.log.log_end_offset)
@@ -609,12 +620,19 @@ class Partition:
         )
 
     def may_join_isr(self, follower: FollowerState) -> bool:
-        """Whether a follower outside the ISR has reached the HW and the start of this leader epoch."""
+        """Whether a follower outside the ISR has reached the HW and the start of this leader epoch.
+
+        It must also have stored the log start offset, because it may have missed a purge (R17).
+        """
         has = follower.log_end_offset
         return (
             follower.replica_id not in self.replica_set.isr
             and has >= self.high_watermark
             and has >= self.leader_epoch_start_offset
+            and (
+                max(follower.log_start_offset, 0) >= self.log.log_start_offset
+                or self.topic in INTERNAL_TOPICS
+            )
         )
 
     def out_of_sync_replicas(self, now_ms: int, lag_max_ms: int) -> tuple[int, ...]:

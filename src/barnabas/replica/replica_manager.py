@@ -303,7 +303,14 @@ class ReplicaManager:
     def store_log_starts(self, partitions: list[Partition], then: Callable[[], None]) -> None:
         """Call back once a crash can no longer undo these purges, or their directory is offline."""
         directories = [partition.log.directory for partition in partitions]
-        self.record_purge(partitions, lambda: self.logs.when_log_starts_are_written(directories, then))
+        starts = [partition.log.log_start_offset for partition in partitions]
+
+        def written() -> None:
+            for partition, start in zip(partitions, starts, strict=True):
+                partition.log_start_stored(start)
+            then()
+
+        self.record_purge(partitions, lambda: self.logs.when_log_starts_are_written(directories, written))
 
     # Wakeups
 
