@@ -90,11 +90,14 @@ def _command(client):
 
 
 class Stage(ExitStack):
-    """The consumers of one client. The partitions in `fed` get five records a second."""
+    """The consumers of one client. The partitions in `fed` get five records a second.
+
+    A topic and partition in `poisoned` gets a poison record in place of one round of that topic.
+    """
 
     def __init__(self, bootstrap, directory, client="librdkafka", protocol="classic"):
         super().__init__()
-        self.bootstrap, self.protocol, self.fed = bootstrap, protocol, []
+        self.bootstrap, self.protocol, self.fed, self.poisoned = bootstrap, protocol, [], []
         command = [*_command(client), bootstrap, protocol]
         host, port = bootstrap.split(",")[0].split(":")
         self.cluster = self.enter_context(Cluster([(host, int(port))]))
@@ -111,8 +114,12 @@ class Stage(ExitStack):
 
     def _feed(self):
         while not self._closed.wait(0.2):
+            poisoned = dict([self.poisoned.pop()] if self.poisoned else [])
             for topic, partition in self.fed:
-                self.producer.produce(topic, "x" * 200, "key", partition=partition)
+                if topic not in poisoned:
+                    self.producer.produce(topic, "x" * 200, "key", partition=partition)
+                elif poisoned[topic] == partition:
+                    self.producer.produce(topic, "poison", partition=partition)
             self.producer.poll(0)
 
     def send(self, line):

@@ -28,18 +28,19 @@ def test_no_healthy_group_ever_gets_a_problem_and_all_come_to_be_known_as_health
 
 def test_a_poison_record_a_hot_partition_and_a_short_commit_are_named(tmp_path):
     with barnabas_broker.running(tmp_path, SETTINGS) as broker, Stage(broker.bootstrap, tmp_path) as stage:
-        for name, behaviour in {"six": "commit", "hot": "slow", "short": "short"}.items():
+        for name, behaviour in {"six": "commit", "amid": "commit", "hot": "slow", "short": "short"}.items():
             admin.create_topic(stage.cluster, name, partitions=6)
             stage.send(f"start {name} {name} {name} {behaviour}")
             stage.wait_for(name, lambda group: group.state == "Stable")
-        every_partition = [("six", number) for number in range(6)]
+        every_partition = [(topic, number) for topic in ("six", "amid") for number in range(6)]
         stage.fed = [("hot", 2), *every_partition]
         stage.produce("short", range(10))
         began_s = time.monotonic()
         assert explain(broker.bootstrap, "six", "--watch", "20")["status"] == "healthy"
         assert time.monotonic() - began_s >= 20
         stage.produce("short", range(10, 20))
-        stage.producer.produce("six", "poison", partition=4)
+        stage.poisoned.append(("six", 4))
+        stage.producer.produce("amid", "poison", partition=4)  # perhaps in one request with other records
 
         def is_stuck(result):
             return result["status"] == "stuck"
@@ -48,6 +49,11 @@ def test_a_poison_record_a_hot_partition_and_a_short_commit_are_named(tmp_path):
             "findings"
         ]
         assert (finding["partition"], finding["record"]["value"]) == (4, "poison")
+        (finding,) = poll(lambda: explain(broker.bootstrap, "amid"), is_stuck, "amid", 60, pause_s=1)[
+            "findings"
+        ]
+        shown = [finding["record"]] if finding.get("record") else finding["next_records"]
+        assert "poison" in [record["value"] for record in shown]
         hot, short = (explain(broker.bootstrap, name) for name in ("hot", "short"))
         assert (hot["status"], causes(hot)) == ("behind", {"falling_behind", "hot_partition"})
         assert (short["status"], causes(short)) == ("healthy", {"commit_one_short"})

@@ -249,6 +249,35 @@ def test_a_record_that_arrived_alone_after_the_member_had_caught_up_is_named():
     assert "Look first at t-1 offset 20" in finding.summary
 
 
+@pytest.mark.parametrize(
+    ("lead_ms", "commit_gap_ms", "min_bytes", "named"),
+    [
+        pytest.param(200, 3, 1, 0, id="each record is committed"),
+        pytest.param(90, 3, 1, None, id="a producer lingers"),
+        pytest.param(200, 300, 1, None, id="batches of 300 ms"),
+        pytest.param(500, 300, 1, 0, id="longer than a batch"),
+        pytest.param(190, 100, 1, None, id="a transaction every 100 ms"),
+        pytest.param(1900, 0, 1, None, id="one commit for all partitions"),
+        pytest.param(1900, 5000, 1, None, id="a commit every five seconds"),
+        pytest.param(550, 3, 1000, None, id="the fetch waits for more bytes"),
+    ],
+)
+def test_on_a_busy_topic_a_record_is_named_if_a_healthy_one_had_been_committed_before_the_next_came(
+    lead_ms, commit_gap_ms, min_bytes, named
+):
+    def caught_up(committed_ms, age_ms):
+        return {
+            "commits": [(NOW - committed_ms - 4000, 19), (NOW - committed_ms, 20)],
+            "ends": [(NOW - committed_ms - 4001, 19), (NOW - committed_ms - 1, 20), (NOW - 57_000, 50)],
+            "record": record(20)._replace(timestamp_ms=NOW - age_ms),
+            "readers": [replace(READ_ALL, min_bytes=min_bytes)],
+        }
+
+    partitions = caught_up(60_100 + commit_gap_ms, 60_000), caught_up(60_100, 60_000 - lead_ms)
+    (finding,) = diagnose(with_partitions(*partitions)).problems
+    assert finding.partition == named
+
+
 def test_a_reset_is_no_progress_but_the_same_commits_of_a_consumer_without_membership_are():
     left = {"members": (), "state": "Empty", "changes": [change(900, "joined"), change(58, "left")]}
     moved = flow(lambda at_s: 100 + 10 * at_s, lambda _: 20) | {"commits": trail((60, 19), (2, 20))}

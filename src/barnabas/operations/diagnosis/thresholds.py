@@ -30,6 +30,9 @@ SAMPLE_MS_MAX: Final = 25_000
 SAME_MOMENT_MS: Final = 2000
 """Requests this close together may be one action of a client, in any order."""
 
+LINGER_MS: Final = 100
+"""Records this close together may have been sent in one request. This is `linger.ms` in Kafka Streams."""
+
 RECENT_MS: Final = 15_000
 """A client that still retries has done so within this time. Their backoffs end at 1 to 10 s."""
 

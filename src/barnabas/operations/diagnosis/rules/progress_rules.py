@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import Final
 
 from barnabas.base.quantities import counted
@@ -66,7 +67,7 @@ def _of_member(
     is_moving = any(map(case.is_moving, owned))
     caught_up_ms = _caught_up_ms(case, owned, waiting)
     found = []
-    suspect = _suspect(case, owned, waiting)
+    suspect = _suspect(case, member, owned, waiting)
     for partition in sorted(waiting, key=lambda partition: partition is not suspect):
         pace, silent_ms = member_pace, min(idle_ms, case.stuck_ms(partition))
         # A member with nothing else to do has left this partition behind, so its other commits are no excuse.
@@ -135,7 +136,7 @@ def _caught_up_ms(
 
 
 def _suspect(
-    case: Case, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+    case: Case, member: GroupMember, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
 ) -> PartitionEvidence | None:
     """Return the partition whose next record the member came to last, if the evidence singles one out.
 
@@ -146,11 +147,26 @@ def _suspect(
         return waiting[0]
     latest, *others = sorted(owned, key=case.idle_ms)
     idle_ms = case.idle_ms(latest)
-    if _age(case, waiting[1]) + limits.SAME_MOMENT_MS < _age(case, waiting[0]) <= idle_ms:
+    if _age(case, waiting[1]) + _alone_ms(case, member, owned) < _age(case, waiting[0]) <= idle_ms:
         return waiting[0]  # it had caught up, and this record arrived alone
     is_only_latest = seen_commits(case, latest) and idle_ms < case.idle_ms(others[0])
     # A member reads on in the partition that it has just committed, if a record is there.
     return latest if is_only_latest and latest in waiting and _age(case, latest) >= idle_ms else None
+
+
+def _alone_ms(case: Case, member: GroupMember, owned: Sequence[PartitionEvidence]) -> float:
+    """Return the lead over the next record with which a healthy record would have been committed alone.
+
+    The two may travel together while their producer lingers, or while a fetch waits for more bytes. The member
+    then needs a round of polling and committing, which is at most the shortest time between its commits.
+    """
+    commits_ms = sorted({trail[-1][0] for one in owned if (trail := seen_commits(case, one))})
+    readers = [reader for one in owned for reader in case.readers(one, member)]
+    if len(commits_ms) < 2 or not readers or not case.knows_commits:
+        return limits.SAME_MOMENT_MS
+    round_ms = min(later - earlier for earlier, later in pairwise(commits_ms))
+    fetch_ms = max(reader.max_wait_ms if reader.min_bytes > 1 else 0 for reader in readers)
+    return min(limits.SAME_MOMENT_MS, limits.LINGER_MS + fetch_ms + round_ms)
 
 
 def _with_pace(finding: Finding, pace: Pace | None) -> Finding:
