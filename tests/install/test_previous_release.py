@@ -134,7 +134,7 @@ def test_the_kafkajs_example_passes(release):
         ("java", "mvn -B test", "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0"),
         ("spring-boot", "mvn -B test", "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0"),
         ("quarkus", "mvn -B test", "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0"),
-        ("go", "go test -count=1 -v ./...", "--- PASS"),
+        ("go", "go mod tidy; go test -count=1 -v ./...", "--- PASS"),  # with the changelog's upgrade step
         ("node", "npm install; npm test", " pass 2\n"),
     ],
     ids=["java", "spring-boot", "quarkus", "go", "node"],
