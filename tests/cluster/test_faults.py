@@ -66,6 +66,7 @@ def settings(directory, brokers):
             BARNABAS,
             (
                 "frozen_leader",
+                "unclean_election",
                 "wrong_bucket",
                 "old_backup",
                 "empty_mount_on_last_leader",

@@ -150,7 +150,6 @@ def test_r28_a_healthy_cluster_removes_tombstones_and_logs_no_warning(table, cap
     assert "keeps tombstones" not in caplog.text
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(2, 40, 300))
 def test_all_replicas_have_the_same_latest_values_after_long_absences(seed):

@@ -142,7 +142,6 @@ def _finish(waiting, producer, one, response):
     producer.received(one, response)
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_success_means_that_those_records_are_stored_across_restarts_and_leader_changes(seed):

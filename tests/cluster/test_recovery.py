@@ -490,7 +490,6 @@ def test_the_command_fails_if_a_partition_stays_stuck(stage, arguments, reason):
     assert stage.values(2) == [b"a", b"b"]
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(6, 60, 300))
 def test_r24_after_power_failures_and_elections_one_command_ends_with_full_isrs(seed):

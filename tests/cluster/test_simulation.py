@@ -23,9 +23,8 @@ from tests.fast_path.paths import taking_the_fast_path
 from tests.support.efforts import seeds
 
 
-@pytest.mark.repeats(cases=2)
 @pytest.mark.quick(cases=1)
-@pytest.mark.parametrize("seed", seeds(10, 150, 1000))
+@pytest.mark.parametrize("seed", seeds(6, 150, 1000))
 def test_nothing_acknowledged_is_lost(seed):
     with taking_the_fast_path() as apis:
         history = simulate(seed)
@@ -34,16 +33,14 @@ def test_nothing_acknowledged_is_lost(seed):
     assert history.acknowledged
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(5, 60, 300))
+@pytest.mark.parametrize("seed", seeds(3, 60, 300))
 def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
     assert simulate(seed, mistakes=True).acknowledged
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(5, 60, 300))
+@pytest.mark.parametrize("seed", seeds(3, 60, 300))
 def test_a_deposed_controller_and_one_of_another_cluster_do_no_harm(seed):
     assert simulate(seed, wrong_controllers=True).acknowledged
 

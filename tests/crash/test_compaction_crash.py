@@ -309,9 +309,8 @@ def run(seed: int) -> int:
     return machine.cleaned
 
 
-@pytest.mark.repeats(cases=9)
 @pytest.mark.quick(cases=1)
-@pytest.mark.parametrize("seed", seeds(40, 500, 3000))
+@pytest.mark.parametrize("seed", seeds(150, 500, 3000))
 def test_after_power_loss_each_key_has_its_newest_value(seed: int) -> None:
     run(seed)
 

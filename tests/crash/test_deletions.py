@@ -113,9 +113,8 @@ def check(machine: DeletionWorkload, log: Log) -> None:
         expected = header.next_offset
 
 
-@pytest.mark.repeats(cases=12)
 @pytest.mark.quick(cases=4)
-@pytest.mark.parametrize("seed", seeds(60, 500, 2000))
+@pytest.mark.parametrize("seed", seeds(150, 500, 2000))
 def test_deleted_records_stay_deleted_and_nothing_else_is_lost(seed: int) -> None:
     machine = DeletionWorkload(seed)
     for _ in range(ROUNDS):

@@ -184,9 +184,8 @@ def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert log is None or again.registry.logs[TopicPartition(TOPIC, 0)].log_end_offset == log.log_end_offset
 
 
-@pytest.mark.repeats(cases=10)
 @pytest.mark.quick(cases=2)
-@pytest.mark.parametrize("seed", seeds(50, 500, 2000))
+@pytest.mark.parametrize("seed", seeds(150, 500, 2000))
 def test_after_power_loss_the_log_is_a_prefix_of_the_appends_and_has_every_flushed_one(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -7,7 +7,6 @@ from tests.damage.world import Standalone, World
 from tests.support.efforts import seeds
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.parametrize("kind", [Standalone, World])
 @pytest.mark.parametrize("seed", seeds(2, 60, 600))

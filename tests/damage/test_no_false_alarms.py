@@ -59,7 +59,6 @@ def assert_no_alarm(world, caplog):
     assert "not fit" not in caplog.text
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.parametrize("kind", [Standalone, World])
 @pytest.mark.parametrize("seed", seeds(1, 20, 200))

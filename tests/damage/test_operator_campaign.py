@@ -20,8 +20,7 @@ def _marked(case):
     return pytest.param(seed, marks=[*case.marks, pytest.mark.java, pytest.mark.interop])
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", [_marked(case) for case in seeds(6, 300, 3000)])
+@pytest.mark.parametrize("seed", [_marked(case) for case in seeds(20, 300, 3000)])
 def test_an_operator_who_follows_the_advice_loses_no_intact_record(seed, tmp_path):
     run_seed(seed, tmp_path)

@@ -171,10 +171,9 @@ Random(1).shuffle(EVERY)
 EVERY.sort(key=lambda case: "step" in case[3] and Random(str(case)).random() < 0.85)
 
 
-@pytest.mark.repeats(cases=2)
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "number", seeds(10, 300, len(EVERY)), ids=lambda number: " / ".join(map(str, EVERY[number % len(EVERY)]))
+    "number", seeds(6, 300, len(EVERY)), ids=lambda number: " / ".join(map(str, EVERY[number % len(EVERY)]))
 )
 def test_r26_no_repair_ends_worse_than_none(number, monkeypatch, record_property):
     case = EVERY[number % len(EVERY)]

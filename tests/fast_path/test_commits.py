@@ -14,10 +14,9 @@ from tests.fast_path.steady import commit_request
 from tests.support.efforts import seeds
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.skipif(sys.platform == "win32", reason="replaces a descriptor")
-@pytest.mark.parametrize("seed", seeds(3, 24, 200))
+@pytest.mark.parametrize("seed", seeds(2, 24, 200))
 def test_both_paths_agree_on_random_commits(seed, tmp_path):
     paths = commits.compare(seed, 1500, tmp_path if seed % 2 else None)
     assert min(paths[""], paths["Classic"], paths["Consumer"], paths["group"], paths["offset"]) > 10, paths

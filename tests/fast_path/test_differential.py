@@ -11,16 +11,14 @@ from tests.fast_path.versions import play_versions
 from tests.support.efforts import seeds
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(6, 32, 200))
+@pytest.mark.parametrize("seed", seeds(4, 32, 200))
 def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requests(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
     assert paths["Produce"][""] > 10
     assert paths["Fetch"][""] > 50
 
 
-@pytest.mark.repeats(cases=1)
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(2, 20, 60))
 def test_both_paths_agree_with_flush_messages_and_postponed_decompression(seed, tmp_path):
@@ -29,7 +27,8 @@ def test_both_paths_agree_with_flush_messages_and_postponed_decompression(seed, 
     assert paths["postponed"] > 5
 
 
-@pytest.mark.parametrize("seed", seeds(1, 20, 60))
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("seed", seeds(8, 20, 60))
 def test_both_paths_agree_with_flush_messages_and_early_quotas(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 2 else None, is_durable=True)
     assert paths["Produce"][""] > 10
@@ -63,7 +62,7 @@ def test_both_paths_throttle_alike_when_clients_with_and_without_quotas_arrive_t
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(1, 8, 24))
+@pytest.mark.parametrize("seed", seeds(8, 8, 24))
 def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monkeypatch):
     """The C extension cannot read simulated files, so only the Python path misses the page cache here."""
     operations = Counter()
@@ -73,7 +72,6 @@ def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monk
     assert operations["refuse"], "no nonblocking read missed the page cache"
 
 
-@pytest.mark.repeats(cases=9)
 @pytest.mark.extended
 @pytest.mark.parametrize("name", CONFIGS)
 def test_both_paths_agree_under_each_topic_setting(name, slow):

@@ -11,7 +11,7 @@ from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support.sync_default import without_default_syncs
 
-pytestmark = [pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.java, pytest.mark.timeout(900)]
 
 SET, APPEND, SUBTRACT = 0, 2, 3
 STATIC = {

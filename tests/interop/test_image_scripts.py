@@ -14,7 +14,7 @@ from harness.kafka_tools import run_tool
 from harness.ports import reserved_port
 from tests.support.sync_default import LISTED_DEFAULT
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(600)]
 
 CLASSES = {
     "topics": ".TopicCommand",
@@ -110,11 +110,13 @@ def test_a_session_has_the_same_output_and_exit_codes(script, tools, kafka, barn
     assert not differences, "\n".join(differences)
 
 
+@pytest.mark.slow
 def test_the_api_versions_of_one_broker_are_the_same(script, kafka):
     arguments = ("broker-api-versions", "--bootstrap-server", kafka.bootstrap)
     assert script(*arguments).stdout == re.sub(".*UNSUPPORTED,\n", "", real_script(*arguments).stdout)
 
 
+@pytest.mark.slow
 def test_api_versions_with_an_unreachable_advertised_address(script, tmp_path):
     with reserved_port() as port:
         overrides = {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{port}"}
@@ -124,6 +126,7 @@ def test_api_versions_with_an_unreachable_advertised_address(script, tmp_path):
                 assert (done.returncode, "-> ERROR" in done.stdout) == (0, True), done
 
 
+@pytest.mark.slow
 def test_an_unreachable_broker_gives_the_same_exit_codes(script):
     expected = {
         "topics --list": 1,
@@ -141,6 +144,7 @@ def test_an_unreachable_broker_gives_the_same_exit_codes(script):
             assert {line: future.result().returncode for line, future in futures.items()} == expected
 
 
+@pytest.mark.slow
 def test_both_wait_for_a_broker_that_starts_late(script, tmp_path):
     broker = BarnabasBroker(tmp_path)
     with ThreadPoolExecutor() as pool:

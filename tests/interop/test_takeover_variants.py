@@ -29,7 +29,7 @@ from tests.interop.round_trip import cluster_state
 from tests.interop.round_trip.contents import COMMITTED, read_all
 from tests.interop.round_trip.producers import Expected, Sequenced
 
-pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(600)]
 
 CLUSTER_ID = "variantkafkavariants0w"
 CONFIGS = {"offsets.topic.num.partitions": "5", "transaction.state.log.num.partitions": "5"}
@@ -99,7 +99,9 @@ class Pair:
         assert found == self.expected.committed
 
 
-@pytest.fixture(params=FORMATS)
+@pytest.fixture(
+    params=[how if how == "4.4" else pytest.param(how, marks=pytest.mark.slow) for how in FORMATS]
+)
 def pair(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Pair]:
     toolchain.kafka_classpath()
     made = Pair(tmp_path, request.param)

@@ -30,14 +30,12 @@ QUICKLY_NOTICED = (
 """Mutations that one of the first seeds detects; the others take up to a minute."""
 
 
-@pytest.mark.repeats(cases=5)
 @pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
     run_seed(seed)
 
 
-@pytest.mark.repeats(cases=2)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(10, 100, 1000))
 def test_a_power_loss_that_lost_nothing_raises_no_alarm(seed: int) -> None:
@@ -50,7 +48,6 @@ def test_startup_checkpoints_no_recovery_point_past_an_unwritten_leader_epoch(se
     assert alarms_of(seed) == []
 
 
-@pytest.mark.repeats(cases=10)
 @pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", seeds(25, 400, 2000))
 def test_after_failed_syncs_and_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:

@@ -145,7 +145,6 @@ def loads(seed, *, keeps_tombstones):
         yield stored_state(history.load(log)), stored_state(shard)
 
 
-@pytest.mark.repeats(cases=6)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(20, 300, 3000))
 def test_with_its_tombstones_a_compacted_log_loads_as_the_full_log(seed):
@@ -153,7 +152,6 @@ def test_with_its_tombstones_a_compacted_log_loads_as_the_full_log(seed):
         assert loaded == full
 
 
-@pytest.mark.repeats(cases=6)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(20, 300, 3000))
 def test_without_its_tombstones_a_compacted_log_loads_all_live_state(seed):

@@ -14,7 +14,6 @@ SEEDS = 25, 150, 1000
 _KINDS = list(KINDS)
 
 
-@pytest.mark.repeats(cases=5)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("seed", "kind"), [(seed, _KINDS[seed % len(_KINDS)]) for seed in range(SEEDS[0])])
 def test_group_invariants_hold_under_failures(kind: str, seed: int) -> None:

@@ -187,7 +187,6 @@ def world(tmp_path, monkeypatch):
         node.context.chunks.close()
 
 
-@pytest.mark.repeats(cases=5)
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(25, 100, 500))
 def test_no_record_is_lost_with_deposed_leaders_uploading_and_store_requests_failing(world, seed):
