@@ -211,24 +211,55 @@ def start_after_a_power_failure(stage, node):
         return stage.replica(node).log.log_start_offset
 
 
-def test_r17_a_follower_that_missed_a_purge_stores_it_before_it_joins_the_isr(stage):
+@pytest.mark.parametrize("has_new_leader", [False, True])
+def test_r17_a_follower_that_missed_a_purge_stores_it_before_it_joins_the_isr(stage, has_new_leader):
     with_three_synced_records(stage)
     stage.stop(2)
     stage.run_for(500)
     assert stage.result(1, requests.delete_records(TOPIC, 3)).low_watermark == 3
+    if has_new_leader:
+        stage.stop(1)
     stage.start(2)
     stage.run_until(lambda: 2 in stage.state.isr, every_ms=1)
     assert start_after_a_power_failure(stage, 2) == 3
 
 
-def test_r17_a_follower_joins_the_isr_although_each_record_is_purged_at_once(stage):
+def test_r17_a_follower_joins_the_isr_although_purges_come_faster_than_it_stores_them(stage):
     stage.stop(2)
     stage.run_for(500)
     stage.start(2)
-    for end in range(2, 30):
-        assert stage.produce(b"b") == E.NONE
-        assert stage.result(1, requests.delete_records(TOPIC, end)).low_watermark == end
+    writes = stage.services(2).logs.registry.checkpoints.writes
+    run = writes._run_blocking
+    writes._run_blocking = lambda work, done: stage.loops[2].call_later(150, lambda: run(work, done))
+    with stage.holding(2, 1):
+        stage.send(1, requests.delete_records(TOPIC, -1))
+        stage.run_for(10)
+    for _ in range(20):
+        stage.send(1, stage.request(b"b"))
+        stage.send(1, requests.delete_records(TOPIC, -1))
+        stage.run_for(50)
     assert 2 in stage.state.isr
+
+
+def test_r17_a_purge_waits_for_a_fenced_follower_whose_joining_the_controller_may_still_accept():
+    with Stage(controller_socket_timeout_ms=30_000, controller_quorum_request_timeout_ms=2000) as stage:
+        stage.create()
+        stage.produce(b"a")
+        stage.stop(2)
+        stage.run_for(500)
+        with stage.holding(2, 1):
+            stage.start(2)
+            stage.run_for(300)
+        with stage.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION):
+            stage.run_until(lambda: 2 in stage.replica(1).replica_set.proposed, every_ms=1)
+            with stage.holding(2, 1), stage.holding(1, 2), stage.holding(2, CONTROLLER):
+                stage.run_until(lambda: stage.image.brokers[2].fenced)
+                stage.run_for(50)
+                responses = stage.send(1, requests.delete_records(TOPIC, 1))
+                stage.run_for(1500)
+                assert not responses
+        stage.run_until(lambda: responses)
+        assert requests.result(responses[0]).low_watermark == 1
 
 
 def test_r17_a_follower_with_a_full_disk_keeps_a_purge_that_it_has_confirmed(stage):

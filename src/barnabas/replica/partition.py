@@ -169,6 +169,7 @@ class Partition:
         if is_new_epoch:
             self.leader_epoch_start_offset = log_end_offset
             self.log.leader_epochs.assign(leader_epoch, log_end_offset)
+            self.replica_set.purged_to = self.log.log_start_offset  # under earlier leaders
         self.replica_set.lead(self.local_id, log_end_offset, now_ms, is_new_epoch=is_new_epoch)
         return self.maybe_advance_high_watermark()
 
@@ -622,17 +623,14 @@ class Partition:
     def may_join_isr(self, follower: FollowerState) -> bool:
         """Whether a follower outside the ISR has reached the HW and the start of this leader epoch.
 
-        It must also have stored the log start offset, because it may have missed a purge (R17).
+        It must also have stored the purges that it may have missed (R17).
         """
-        has = follower.log_end_offset
+        has, purged_to = follower.log_end_offset, min(self.replica_set.purged_to, self.log.log_start_offset)
         return (
             follower.replica_id not in self.replica_set.isr
             and has >= self.high_watermark
             and has >= self.leader_epoch_start_offset
-            and (
-                max(follower.log_start_offset, 0) >= self.log.log_start_offset
-                or self.topic in INTERNAL_TOPICS
-            )
+            and (max(follower.log_start_offset, 0) >= purged_to or self.topic in INTERNAL_TOPICS)
         )
 
     def out_of_sync_replicas(self, now_ms: int, lag_max_ms: int) -> tuple[int, ...]:

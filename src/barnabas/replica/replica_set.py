@@ -34,9 +34,10 @@ class ReplicaSet:
         followers: by node id; empty unless this broker is the leader.
         proposed: the ISR that the controller was asked for; empty without a pending proposal (R4).
         policy: None on a standalone broker.
+        purged_to: on the leader, no purge beyond this offset has been acknowledged (R17).
     """
 
-    __slots__ = ("all_in_sync", "followers", "isr", "policy", "proposed", "replicas")
+    __slots__ = ("all_in_sync", "followers", "isr", "policy", "proposed", "purged_to", "replicas")
 
     def __init__(self) -> None:
         self.replicas: tuple[int, ...] = ()
@@ -44,6 +45,7 @@ class ReplicaSet:
         self.proposed: tuple[int, ...] = ()
         self.policy: IsrPolicy | None = None
         self.all_in_sync = False
+        self.purged_to = 0
         self.followers: dict[int, FollowerState] = {}
 
     def assign(self, replicas: Sequence[int], isr: Sequence[int]) -> None:
@@ -92,10 +94,16 @@ class ReplicaSet:
         )
 
     def lowest_log_start(self, own: int) -> int:
-        """Return the lowest log start offset of the live replicas, given the leader's own (R17)."""
-        policy = self.policy
-        live = (one for number, one in self.followers.items() if policy is None or policy.is_alive(number))
-        return min([own, *(follower.log_start_offset for follower in live)])
+        """Return the lowest log start offset of the live replicas, given the leader's own (R17).
+
+        A purge up to there may then be acknowledged, so this raises `purged_to`.
+        """
+        policy, lowest = self.policy, own
+        for number, follower in self.followers.items():
+            if policy is None or policy.is_alive(number) or number in self.proposed:
+                lowest = min(lowest, follower.log_start_offset)
+        self.purged_to = max(self.purged_to, lowest)
+        return lowest
 
     def credit_idle(self, end: int, until_ms: int) -> None:
         """Set the last caught-up time of ISR members at the log end: their fetches skip idle partitions."""
