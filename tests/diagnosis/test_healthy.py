@@ -52,7 +52,7 @@ def test_a_poison_record_a_hot_partition_and_a_short_commit_are_named(tmp_path):
         (finding,) = poll(lambda: explain(broker.bootstrap, "amid"), is_stuck, "amid", 60, pause_s=1)[
             "findings"
         ]
-        shown = [finding["record"]] if finding.get("record") else finding["next_records"]
+        shown = finding.get("next_records") or [finding["record"]]
         assert "poison" in [record["value"] for record in shown]
         hot, short = (explain(broker.bootstrap, name) for name in ("hot", "short"))
         assert (hot["status"], causes(hot)) == ("behind", {"falling_behind", "hot_partition"})

@@ -276,6 +276,14 @@ def test_on_a_busy_topic_a_record_is_named_if_a_healthy_one_had_been_committed_b
     partitions = caught_up(60_100 + commit_gap_ms, 60_000), caught_up(60_100, 60_000 - lead_ms)
     (finding,) = diagnose(with_partitions(*partitions)).problems
     assert finding.partition == named
+    assert len(finding.next_records) == 2
+    assert finding.next_step.startswith("Look in that consumer's log")
+
+    rebalanced = with_partitions(*partitions)
+    rebalanced.changes.append(
+        replace(change(0, "joined"), at_ms=NOW - 60_050)
+    )  # it took over from two others
+    assert [finding.partition for finding in diagnose(rebalanced).findings] == [None]
 
 
 def test_a_reset_is_no_progress_but_the_same_commits_of_a_consumer_without_membership_are():

@@ -61,7 +61,7 @@ class Finding:
         also_fits: other causes that the evidence does not rule out.
         member: a member id.
         record: the one at `offset`, with its key and value cut short.
-        next_records: instead of `record`, that of each partition, if the evidence singles out none.
+        next_records: that of each partition, if the evidence singles out none. `record` is then only a hint.
     """
 
     cause: Cause
@@ -80,7 +80,8 @@ class Finding:
 
     @property
     def details(self) -> list[str]:
-        lines = [f"Record {self.record.offset}: {_content(self.record)}"] if self.record else []
+        record = None if self.record in self.next_records else self.record
+        lines = [f"Record {record.offset}: {_content(record)}"] if record else []
         lines += [
             f"{one.topic}-{one.partition} offset {one.offset}: {_content(one)}" for one in self.next_records
         ]

@@ -67,7 +67,7 @@ def _of_member(
     is_moving = any(map(case.is_moving, owned))
     caught_up_ms = _caught_up_ms(case, owned, waiting)
     found = []
-    suspect = _suspect(case, member, owned, waiting)
+    suspect = _suspect(case, owned, waiting)
     for partition in sorted(waiting, key=lambda partition: partition is not suspect):
         pace, silent_ms = member_pace, min(idle_ms, case.stuck_ms(partition))
         # A member with nothing else to do has left this partition behind, so its other commits are no excuse.
@@ -93,10 +93,15 @@ def _of_member(
     first = min(
         found, key=lambda finding: (finding.severity is Severity.NOTE, finding.cause is not Cause.REREADING)
     )
+    is_likely = waiting[0].key == (first.topic, first.partition) and _seems_alone(
+        case, member, owned, waiting
+    )
     if is_moving:
         waiting = [partition for partition in waiting if partition.key not in judgement.on_time]
     is_singled_out = suspect is not None and suspect.key == (first.topic, first.partition)
-    judgement.findings.append(_with_other_records(case, first, waiting, is_singled_out=is_singled_out))
+    judgement.findings.append(
+        _with_other_records(case, first, waiting, is_singled_out=is_singled_out, is_likely=is_likely)
+    )
     return judgement
 
 
@@ -136,7 +141,7 @@ def _caught_up_ms(
 
 
 def _suspect(
-    case: Case, member: GroupMember, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+    case: Case, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
 ) -> PartitionEvidence | None:
     """Return the partition whose next record the member came to last, if the evidence singles one out.
 
@@ -147,26 +152,32 @@ def _suspect(
         return waiting[0]
     latest, *others = sorted(owned, key=case.idle_ms)
     idle_ms = case.idle_ms(latest)
-    if _age(case, waiting[1]) + _alone_ms(case, member, owned) < _age(case, waiting[0]) <= idle_ms:
+    if _age(case, waiting[1]) + limits.SAME_MOMENT_MS < _age(case, waiting[0]) <= idle_ms:
         return waiting[0]  # it had caught up, and this record arrived alone
     is_only_latest = seen_commits(case, latest) and idle_ms < case.idle_ms(others[0])
     # A member reads on in the partition that it has just committed, if a record is there.
     return latest if is_only_latest and latest in waiting and _age(case, latest) >= idle_ms else None
 
 
-def _alone_ms(case: Case, member: GroupMember, owned: Sequence[PartitionEvidence]) -> float:
-    """Return the lead over the next record with which a healthy record would have been committed alone.
+def _seems_alone(
+    case: Case, member: GroupMember, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+) -> bool:
+    """Return whether the member would have committed the oldest record before the next came, if it could.
 
-    The two may travel together while their producer lingers, or while a fetch waits for more bytes. The member
-    then needs a round of polling and committing, which is at most the shortest time between its commits.
+    Two records may travel together while their producer lingers, or while a fetch waits for more bytes. The
+    member then needs a round of polling and committing, which is at most the shortest time between its
+    commits. This is only a hint, because a timestamp need not be the time at which a record became visible.
     """
-    commits_ms = sorted({trail[-1][0] for one in owned if (trail := seen_commits(case, one))})
+    rebalanced_ms = max((change.at_ms for change in case.evidence.changes), default=0)
+    last_ms = {trail[-1][0] for one in owned if (trail := seen_commits(case, one))}
+    commits_ms = sorted(at_ms for at_ms in last_ms if at_ms > rebalanced_ms)
     readers = [reader for one in owned for reader in case.readers(one, member)]
-    if len(commits_ms) < 2 or not readers or not case.knows_commits:
-        return limits.SAME_MOMENT_MS
+    if len(waiting) < 2 or len(commits_ms) < 2 or not readers or not case.knows_commits:
+        return False
     round_ms = min(later - earlier for earlier, later in pairwise(commits_ms))
     fetch_ms = max(reader.max_wait_ms if reader.min_bytes > 1 else 0 for reader in readers)
-    return min(limits.SAME_MOMENT_MS, limits.LINGER_MS + fetch_ms + round_ms)
+    lead_ms = limits.LINGER_MS + fetch_ms + round_ms
+    return _age(case, waiting[1]) + lead_ms < _age(case, waiting[0]) <= case.since(commits_ms[-1])
 
 
 def _with_pace(finding: Finding, pace: Pace | None) -> Finding:
@@ -190,9 +201,17 @@ def _undecided(case: Case, member: GroupMember, finding: Finding) -> Finding:
 
 
 def _with_other_records(
-    case: Case, finding: Finding, waiting: Sequence[PartitionEvidence], *, is_singled_out: bool
+    case: Case,
+    finding: Finding,
+    waiting: Sequence[PartitionEvidence],
+    *,
+    is_singled_out: bool,
+    is_likely: bool = False,
 ) -> Finding:
-    """Add the member's other waiting records. Of a stalled member, blame one only if it `is_singled_out`."""
+    """Add the member's other waiting records. Of a stalled member, blame one only if it `is_singled_out`.
+
+    A record that only `is_likely` the cause is named beside the list of all, without the advice to skip it.
+    """
     others = [
         f"{partition.name} offset {partition.next_offset}"
         for partition in waiting
@@ -215,15 +234,16 @@ def _with_other_records(
         return replace(finding, summary=summary, evidence=[*finding.evidence, f"{text} {_ONLY_IT_KNOWS}"])
     alike = sorted(waiting, key=lambda partition: partition.key)
     places = some([f"{partition.name} offset {partition.next_offset}" for partition in alike])
-    return replace(
+    listed = replace(
         finding,
         summary=summary,
         # The first line is about the finding's own partition.
         evidence=[f"Its next records are at {places}. {_ONLY_IT_KNOWS}", *finding.evidence[1:]],
         next_step="Look in that consumer's log or thread dump for the record that it is working on.",
-        topic=finding.topic if len({partition.topic for partition in alike}) == 1 else None,
-        partition=None,
-        offset=None,
-        record=None,
         next_records=[partition.record for partition in alike if partition.record][:_RECORDS_MAX],
     )
+    if is_likely:
+        place = f"{finding.topic}-{finding.partition} offset {finding.offset}"
+        return replace(listed, summary=f"{summary} By its timestamp, {place} came first and alone.")
+    topic = finding.topic if len({partition.topic for partition in alike}) == 1 else None
+    return replace(listed, topic=topic, partition=None, offset=None, record=None)
