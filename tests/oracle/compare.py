@@ -89,13 +89,19 @@ class Difference(NamedTuple):
 
 
 def to_plain(value: Any, scalar: Callable[[Any, str], Any], field: str = "", *, sort: bool = False) -> Any:
-    """Convert a message to dicts and lists of `scalar(value, field)`; `sort` orders lists of structs."""
+    """Convert a message to dicts and lists of `scalar(value, field)`.
+
+    Args:
+        sort: order lists of structs, and the `partitions` of assignments. Kafka keeps those in an immutable
+            set, whose order Java chooses at random for each process.
+    """
     if isinstance(value, Struct):
         names = [name for name in value.__slots__ if name != "unknown_tags" or value.unknown_tags]
         return {name: to_plain(getattr(value, name), scalar, name, sort=sort) for name in names}
     if isinstance(value, list):
         items = [to_plain(item, scalar, field, sort=sort) for item in value]
-        return sorted(items, key=repr) if sort and items and isinstance(items[0], dict) else items
+        is_set = field == "partitions" or (items and isinstance(items[0], dict))
+        return sorted(items, key=repr) if sort and is_set else items
     return scalar(bytes(value) if isinstance(value, bytearray | memoryview) else value, field)
 
 
