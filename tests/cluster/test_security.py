@@ -1,5 +1,6 @@
 """SASL and TLS between nodes, forwarded requests, and replication throttles."""
 
+import itertools
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +13,7 @@ from barnabas.security.sasl.client import Credentials
 from harness.certificates import Certificates
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.security import AUTHORIZER, acl_request, add_acls, log_in, sasl_listener, set_quota, user_request
+from harness.waiting import poll
 from harness.wire import Wire
 
 pytestmark = pytest.mark.timeout(600)
@@ -117,7 +119,11 @@ def test_a_sasl_ssl_cluster_replicates_and_applies_acls_and_quotas_to_forwarded_
             )
             assert not admin.is_readable(0.5)  # meanwhile the brokers' sessions run out
         set_quota(admin, {"user": "alice"}, controller_mutation_rate=0.01)
-        assert create("hers1", "hers2") == [0, ErrorCode.THROTTLING_QUOTA_EXCEEDED]
+        attempts = (create(f"hers{number}a", f"hers{number}b") for number in itertools.count())
+        codes = next(attempts)
+        if other == KAFKA and codes == [0, 0]:  # its controller applies a quota only after it has responded
+            codes = poll(attempts.__next__, [0, 0].__ne__, "the quota")
+        assert codes == [0, ErrorCode.THROTTLING_QUOTA_EXCEEDED]
         alice.send(m.MetadataRequest(), 1)
         assert not alice.is_readable(0.2)
 
