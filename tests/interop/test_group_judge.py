@@ -63,6 +63,16 @@ def test_a_member_that_resumes_and_rejoins_with_an_empty_assignment_may_read_not
     assert faults(*began, "13 a record 0@0") == ["a got 0@0 without owning 0"]
 
 
+def test_an_empty_assignment_before_the_loss_of_the_old_partitions_is_no_rejoin() -> None:
+    began = ("1 a assigned 0", "2 a stopped", "10 b assigned 0", "11 a continued", "11.1 a assigned")
+    lost = ("11.2 a record 0@0", "11.4 a lost 0", "12 a assigned")
+    assert not faults(*began, *lost)
+    assert faults(*began, *lost, "13 a record 0@1") == ["a got 0@1 without owning 0"]
+    assert faults(*began, *lost, "11.3 a committed 0@1") == [
+        "a could commit 0@1, which is not its, at 11.300"
+    ]
+
+
 def test_a_suspended_members_commit_in_flight_is_not_a_violation() -> None:
     began = ("1 a assigned 0", "1.5 a record 0@0", "2 a stopped", "8 b assigned 0", "9 a continued")
     assert not faults(*began, "9.1 a committed 0@1")

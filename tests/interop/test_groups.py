@@ -16,11 +16,13 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness.broker import BarnabasBroker
 from harness.kafka import ApacheKafka
 from harness.waiting import retry
+from harness.wire import Wire
 from tests.interop.client import Client
 from tests.interop.client_java import JavaClient
 from tests.interop.groups.group import PARTITIONS, SESSION_MS, Group, Stream
 from tests.interop.groups.judge import owners
 from tests.interop.groups.member import KINDS
+from tests.interop.groups.wire_leader import WireLeader
 from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(400)]
@@ -146,6 +148,41 @@ def test_a_group_loses_no_record_or_commit_when_members_and_the_broker_fail(
         assert set(values) == set(stream.stored)
         after = {count for value, count in values.items() if value not in before}
         assert after == {1} or not all_stay, "who stays in the group reads on where it was"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("make_broker", [ApacheKafka, BarnabasBroker])
+def test_a_member_suspended_in_a_rebalance_reports_its_old_assignment_and_reads_before_its_loss(
+    make_broker: Callable[[Path], Broker], tmp_path: Path
+) -> None:
+    """Both brokers give the history for which the judge takes an empty assignment for no rejoin."""
+    with make_broker(tmp_path / "broker") as running, Wire(running.port, READY_TIMEOUT_S) as wire:
+        topic = topic_on(running, "suspended")
+        stream = Stream(running.bootstrap, topic)
+        with group_on(running, "franz-go", topic, tmp_path) as group:
+            leader = WireLeader(wire, group.name, "cooperative-sticky")
+            leader.assign(topic, range(PARTITIONS))
+            (member,) = group.add("a")
+            leader.wait_for_rebalance()
+            leader.join()
+            leader.assign(topic, range(PARTITIONS))
+            stream.start()
+            group.wait(lambda events: any(one.event == "committed" for one in events), "consuming")
+            leader.join()
+            time.sleep(1)  # nothing shows that the member has sent its SyncGroup
+            member.stop()
+            leader.assign(topic, range(PARTITIONS))
+            leader.wait_for_rebalance()
+            resumed_at = time.time()
+            member.resume()
+            group.wait(lambda events: any(one.event == "lost" for one in events), "lost")
+            stream.stop()
+            after = sorted((one for one in group.snapshot() if one.at > resumed_at), key=lambda one: one.at)
+            kinds = [one.event for one in after]
+            assigned = kinds.index("assigned")
+            assert after[assigned].partitions == ()
+            assert "record" in kinds[assigned : kinds.index("lost")], kinds
+            assert group.judge().faults == []
 
 
 @pytest.mark.repeats(cases=2)

@@ -61,11 +61,14 @@ def judge(events: Iterable[Event], *, session_s: float, heartbeat_s: float, max_
     found = Judgement()
     seats: dict[str, _MemberState] = defaultdict(_MemberState)
     delivered: dict[int, int] = {}
-    for event in sorted(events, key=lambda one: one.at):
+    ordered = sorted(events, key=lambda one: one.at)
+    for index, event in enumerate(ordered):
         for seat in seats.values():
             seat.expire(event.at)
         seat = seats[event.member]
         match event.event:
+            case "assigned" if seat.doubtful and not seat.owned and _precedes_loss(ordered, index):
+                pass  # of a rebalance before its suspension: it has not yet noticed that its session expired
             case "assigned":
                 _assign(found, seats, event)
             case "revoked" | "lost":
@@ -87,6 +90,15 @@ def judge(events: Iterable[Event], *, session_s: float, heartbeat_s: float, max_
             case "failed":
                 found.faults.append(f"{event.member} failed: {event.message}")
     return found
+
+
+def _precedes_loss(events: Sequence[Event], index: int) -> bool:
+    """Return whether an assignment is empty, and its member's next change is to lose some partitions."""
+    changes = ("assigned", "revoked", "lost")
+    assigned = events[index]
+    later = (one for one in events[index + 1 :] if one.member == assigned.member and one.event in changes)
+    following = next(later, assigned)
+    return not assigned.partitions and following.event == "lost" and bool(following.partitions)
 
 
 def _assign(found: Judgement, seats: dict[str, _MemberState], event: Event) -> None:
