@@ -23,13 +23,6 @@ from tests.power_loss.machine import ROOT, SimulatedBroker, SimulatedMachine, si
 from tests.support.connections import SocketlessConnection
 
 
-def _send_slice(part):
-    """Return a slice's bytes. Like `net/output.py`, note a miss of the page cache for later fetches (F48)."""
-    if not part.leased.file.is_cached(part.position, part.length):
-        part.leased.note_load(part.position)
-    return part.read()
-
-
 class JobOrder:
     """Replaces a machine's random source, so that worker threads finish their oldest or newest job first.
 
@@ -74,7 +67,7 @@ class Client(SocketlessConnection):
 
     def respond(self, parts, when_sent):
         assert self.requests_in_flight
-        self._end(b"".join(_send_slice(part) if isinstance(part, FileSlice) else part for part in parts))
+        self._end(b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts))
         for part in parts:
             if isinstance(part, FileSlice):
                 part.release()

@@ -15,13 +15,14 @@ from barnabas.native import extension
 from barnabas.net.local_client import ask, socket_path
 from barnabas.net.output import BULK_TURN_BYTES, COPY_ALL, OutputCounters, OutputQueue, Progress
 from barnabas.protocol.record_batch import iter_batches
-from barnabas.system.disk import OsDisk
+from barnabas.system.disk import OsDisk, OsFile
 from barnabas.system.page_cache import PageCache
 from barnabas.system.region import FileSlice
 from barnabas.system.worker import run_inline
 from barnabas.tiered.chunks import CachedChunk
 from harness.batches import build_batch
 from harness.certificates import Certificates
+from harness.sim.clock import ManualClock
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import wait_until
 from harness.wire import ClosedError, Wire, fetch_request
@@ -234,8 +235,9 @@ def test_f48_explain_fetch_shows_the_check(served: Served) -> None:
         explained = ask(socket_path(str(served.data)), "explain", {"fetch": query})
         return next(one for one in explained["steps"] if one["rule"] == "F48")
 
-    assert "came from the disk" in step()["text"]
-    assert "none is needed" in step()["text"]
+    before = served.checked_bytes()
+    assert "verified within the last minute" in step()["text"]
+    assert served.checked_bytes() - before >= step()["facts"]["verified_to"] == 1 << 20
 
 
 def test_f48_a_miss_of_a_tls_sender_thread_counts_even_if_the_socket_then_blocks(tmp_path: Path) -> None:
@@ -243,14 +245,17 @@ def test_f48_a_miss_of_a_tls_sender_thread_counts_even_if_the_socket_then_blocks
         raise BlockingIOError
 
     content = build_batch([FILLER * 40])
-    with closing(CachedChunk(content, str(tmp_path), PageCache())) as chunk:
-        records, transport = FileSlice(chunk.leased, 0, len(content)), Mock(zero_copy=False, send=block)
+    with closing(CachedChunk(content, str(tmp_path), PageCache(), ManualClock())) as chunk:
+        records, transport = (
+            FileSlice(chunk.leased, 0, len(content), chunk),
+            Mock(zero_copy=False, send=block),
+        )
         queue = OutputQueue(
             transport, staging=memoryview(bytearray(65536)), zero_copy_min_bytes=COPY_ALL,
             counters=OutputCounters(), cold_reads=None, resume=None, run_sender=run_inline,
         )  # fmt: skip
         queue.extend([b"header", records])
-        with patch.object(FileSlice, "try_read_into", return_value=None):
+        with patch.object(OsFile, "try_read_into", return_value=None):
             assert [queue.send(BULK_TURN_BYTES) for _ in range(2)] == [Progress.SENDING, Progress.BLOCKED]
-        assert records.is_unchecked
+        assert not records.is_verified(0, 1)
         queue.discard()

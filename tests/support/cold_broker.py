@@ -54,7 +54,10 @@ class ColdBroker(Broker):
             count += 1
             assert count < 1000, "the fetch asks for reads for ever"
             work, done = self.helpers.pop(0)
+            disk = self.logs.disk
+            on_operation, disk.on_operation = disk.on_operation, None  # a worker may wait for the disk
             work()
+            disk.on_operation = on_operation
             done(None)
         return count
 

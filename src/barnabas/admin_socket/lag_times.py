@@ -7,7 +7,6 @@ parsed, and a worker thread reads them if they are not in the page cache.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from barnabas.admin_socket.group_statistics import json_rows
@@ -16,8 +15,8 @@ from barnabas.base.errors import ApiError, DecodeError
 from barnabas.client.consumer import AbortedTransactions
 from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader, parse_header
 from barnabas.replica.partition_state import PartitionState
-from barnabas.system.cold_reads import ColdReadError
-from barnabas.timing.steps import Steps, in_thread
+from barnabas.system.file_load import ColdReadError
+from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
@@ -100,22 +99,20 @@ def _committed(services: BrokerServices) -> Iterator[Row]:
 
 def first_waiting(services: BrokerServices, partition: Partition, offset: int) -> Steps[BatchHeader | None]:
     """Return the first batch from `offset` on that consumers process. Raise LookupError if unknown."""
-    cold_lookups = services.replicas.cold_lookups
+    disk_waits = services.replicas.disk_waits
     for _ in range(_BATCHES_MAX):
         if partition.state is not PartitionState.ONLINE or offset < partition.log.local_log_start_offset:
             break
-        bound, may_wait = partition.high_watermark_metadata(), not cold_lookups.tries_max
+        bound, may_wait = partition.high_watermark_metadata(), not disk_waits.tries_max
         try:
             data = partition.log.read(offset, bound, HEADER_BYTES, include_aborted=True, may_wait=may_wait)
         except ColdReadError as cold:
-            yield from cold_lookups.wait(cold, None)
+            yield from disk_waits.wait(cold, None)
             continue
         if data.records is None:
             return None
-        header = memoryview(bytearray(HEADER_BYTES))
         try:
-            if data.records.try_read_into(0, header) != HEADER_BYTES:
-                yield from in_thread(partial(data.records.read_into, 0, header))
+            header = yield from disk_waits.read(data.records)
         finally:
             data.records.release()
         batch = parse_header(header, 0)

@@ -20,7 +20,7 @@ from barnabas.admin_socket.local_commands import WAITING
 from barnabas.fetch.attempt import ReadAttempt
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import TRANSACTION_TOPIC
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices

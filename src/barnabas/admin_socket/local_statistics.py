@@ -91,7 +91,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "timers": plain_value(local.timers.statistics()),
         "cold_reads": None if local.cold_reads is None else plain_value(local.cold_reads.statistics()),
         "fetch_link_limits": services.link_limits.applied,
-        "fetch_verification": plain_value(services.fetches.reader.verifier.statistics),
+        "fetch_verification": plain_value(services.logs.registry.cache.check_counts),
         "unopened_partitions": services.replicas.partitions.unopened_count,
         "retired_traffic": plain_value(services.replicas.partitions.retired_traffic),
         "waiting": plain_value(services.replicas.waiting_statistics()),

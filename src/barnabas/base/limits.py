@@ -173,20 +173,20 @@ RECORD_BYTES_MAX = 2_147_483_639
 DECOMPRESSED_BATCH_BYTES_MAX = 128 * 1024 * 1024
 """The decompressed size of one batch during validation."""
 
-COLD_STREAM_FILES_MAX = 256
-"""Files tracked for read-ahead, at half a KiB each; the one whose newest reader is oldest is evicted.
+READ_AHEAD_TOTAL_BYTES_MAX = 256 * 1024 * 1024
+"""The page cache that the sequential readers of the last minute share for their read-ahead.
 
-This is more than one disk can serve at once to consumers that are catching up.
+It gives 16 readers the default `cold.read.ahead.bytes`, and bounds the work that nobody may ask for.
 """
 
 IDEMPOTENT_REQUESTS_MAX = 5
 """Unacknowledged Produce requests of an idempotent producer on one connection, as in Apache Kafka."""
 
 COLD_READ_TRIES_MAX = 5
-"""Retries of a lookup that hit an uncached page, after which it may block the event loop on the disk.
+"""Retries of a read that needed a worker thread, after which it may block the event loop on the disk.
 
-One is for the index, one for the batch headers, one for the check of the slice, and two for pages evicted or
-truncated in the meantime.
+Two are for the indexes, one for the check of the batches, one for a read-ahead that ended too early, and one
+for pages evicted or truncated in the meantime.
 """
 
 TIME_SEARCH_TRIES_MAX = 64
@@ -197,12 +197,6 @@ GROUPS_RESPONSE_BYTES_MAX = RESPONSE_BYTES_MAX
 
 Otherwise a request of a few kilobytes could ask for all offsets or members of a large group a thousand times.
 librdkafka reads no larger response.
-"""
-
-FETCH_DAMAGE_REMEMBERED_MAX = 1024
-"""Corrupt positions remembered, so that each is logged and counted once (fetch.verify.crc).
-
-The oldest is evicted first.
 """
 
 

@@ -17,6 +17,7 @@ from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.base.retries import next_backoff
 from barnabas.client.errors import error_name
 from barnabas.cluster.channel import Channel, OnResponse
+from barnabas.cluster.gap_inquiry import require_real_gap
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.range_inquiry import fetch_range, list_offset_request
 from barnabas.cluster.throttles import ReplicationThrottle
@@ -91,7 +92,7 @@ class Following:
 
 
 class _DoubtfulGapError(Exception):
-    """The first fetched batch follows a gap, and nothing shows yet that its base offset is right."""
+    """The first fetched batch follows a gap, and nothing shows yet that the gap is real."""
 
 
 class ReplicaFetcher:
@@ -387,11 +388,15 @@ class ReplicaFetcher:
         """Ask for a batch by the offset that it claims. If that is wrong, the leader returns another (R27).
 
         Without a clear response, as above the high watermark, the batch is taken as Apache Kafka would.
+        Unless the topic is compacted, the leader must also show that it has skipped no batch.
         """
         data.records = claimed = bytes(data.records)
         offset, name = parse_header(claimed).base_offset, (one.partition.topic, one.key[1])
+        fetch = partial(fetch_range, self._send, one.key[0], name)
+        if not one.partition.log.config.compact:
+            yield from require_real_gap(one.partition.log, one.leader_start, fetch)
         try:
-            found = yield from fetch_range(self._send, one.key[0], name, offset, 1)
+            found = yield from fetch(offset, 1)
             is_wrong = len(found) >= HEADER_BYTES and found[:HEADER_BYTES] != claimed[:HEADER_BYTES]
         except ApiError as error:
             is_wrong = error.code in (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.CORRUPT_MESSAGE)
@@ -539,7 +544,8 @@ def _without_doubt(one: Following, records: Buffer) -> Buffer:
         if head.base_offset > due and end <= len(view):
             following = int.from_bytes(view[end : end + 8]) if len(view) - end >= HEADER_BYTES else None
             is_wrong = following is not None and following <= head.last_offset
-            is_doubtful = following is None and head.base_offset != one.confirmed_gap
+            may_be_skipped = not (position or log.config.compact)
+            is_doubtful = (following is None or may_be_skipped) and head.base_offset != one.confirmed_gap
             if position and (is_wrong or is_doubtful):
                 return view[:position]
             if is_wrong:

@@ -753,10 +753,10 @@ KAFKA_KEYS: tuple[KeyRow, ...] = (
 )  # fmt: skip
 
 OWN_KEYS: tuple[KeyRow, ...] = (
-    ("cold.read.ahead.bytes", INT, "4194304", LOW, "0..1073741824", "own", APPLIED,
-     "Read-ahead for a consumer that reads uncached records sequentially; 0 disables it."),
+    ("cold.read.ahead.bytes", INT, "16777216", LOW, "0..1073741824", "own", APPLIED,
+     "How far old records are loaded and verified ahead of a sequential reader; 0 disables that."),
     ("cold.read.threads", INT, "4", LOW, "0..64", "own", APPLIED,
-     "Worker threads for reads that miss the page cache; with 0 they block the event loop."),
+     "Worker threads that load and verify old records; with 0 that blocks the event loop."),
     ("compatibility.kafka.version", STRING, None, LOW, "", "own", APPLIED,
      "A Kafka release, such as 3.6, whose APIs and features clients get. Set by `--kafka-version`."),
     ("controlled.shutdown.timeout.ms", INT, "120000", LOW, "0..", "own", SINGLE_NODE,
@@ -769,7 +769,7 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("fetch.mode", STRING, "auto", LOW, "in auto,heap,zero_copy", "own listener", APPLIED,
      "How records are sent: `zero_copy` with sendfile, `heap` through a buffer, or `auto` by size."),
     ("fetch.verify.crc", BOOLEAN, "false", LOW, "", "own", APPLIED,
-     "Whether every fetch verifies its batches, not only those from the disk. Implies fetch.mode=heap."),
+     "Whether every fetch verifies its batches, even recently checked ones. Implies fetch.mode=heap."),
     ("fetch.link.limit.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
      "Whether a client that keeps abandoning slow Fetch responses gets smaller ones."),
     ("socket.dual.stack.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,

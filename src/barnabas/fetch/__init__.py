@@ -2,7 +2,7 @@
 
 request.py        limits and isolation, then the session (session*.py) or the partitions (partitions.py)
 service.py        read, then respond or park
-reader.py         one pass over the partitions under the byte limit (verifier.py checks CRCs if enabled)
+reader.py         one pass over the partitions under the byte limit
 delayed_fetch.py  the conditions that end the wait
 response.py       results and file slices become the response
 

@@ -1,17 +1,8 @@
 """What a fetch keeps between its reads while it waits for the disk (F44)."""
 
-from __future__ import annotations
+from dataclasses import dataclass, field
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-from barnabas.system.region import LeasedFile
-
-if TYPE_CHECKING:
-    from barnabas.storage.slice_check import CheckedSlice
-
-CheckKey = tuple[LeasedFile, int, int]
-"""A slice's file and position, and how often its log has been truncated."""
+from barnabas.storage.verified_reader import OwnChecks
 
 
 @dataclass(slots=True)
@@ -20,13 +11,11 @@ class ReadAttempt:
 
     Attributes:
         deferrals_left: how often the read may still raise ColdReadError. Its caller counts that down.
-        partitions: how many the current read has.
-        checked: the results of this fetch's CRC checks on worker threads, which a truncation outdates.
+        own_checks: the results of the checks that this fetch may not share with others (F48).
     """
 
     deferrals_left: int = 0
-    partitions: int = 1
-    checked: dict[CheckKey, CheckedSlice] | None = None
+    own_checks: OwnChecks = field(default_factory=dict)
 
     @property
     def may_wait(self) -> bool:

@@ -24,7 +24,7 @@ from barnabas.replica.grants import Decline, Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 
 if TYPE_CHECKING:
     from barnabas.native._speedups import Extension

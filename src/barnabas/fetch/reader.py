@@ -4,14 +4,12 @@ It serves the first read and the read after a wakeup. `service.py` decides wheth
 """
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import IsThrottled
-from barnabas.fetch.verifier import FetchVerifier
 from barnabas.replica.fetch import (
     ClientMetadata,
     FetchParams,
@@ -27,7 +25,8 @@ from barnabas.replica.partition_state import state_error
 from barnabas.replica.read_trace import ReadTrace
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA
 from barnabas.storage.remote_tier import REMOTE_SEGMENT
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.storage.verified_reader import BatchCheck, CorruptRangeError
+from barnabas.system.file_load import ColdReadError
 
 SelectReplica = Callable[[ClientMetadata, Partition, int], int | None]
 """Returns the preferred read replica for a consumer and its fetch offset (KIP-392)."""
@@ -55,10 +54,10 @@ class FetchReader:
         "_now_ms",
         "_partitions",
         "_select_replica",
+        "_verifies_all",
         "_watermark_moved",
         "is_throttled",
         "remote_wait_ms",
-        "verifier",
     )
 
     def __init__(
@@ -80,7 +79,7 @@ class FetchReader:
         self._select_replica = select_replica
         self.is_throttled = is_throttled
         self._cold_tries_max = cold_tries_max
-        self.verifier = FetchVerifier(verifies_all=verifies_all, has_workers=cold_tries_max > 0)
+        self._verifies_all = verifies_all
         self.remote_wait_ms = 0
 
     @property
@@ -129,42 +128,35 @@ class FetchReader:
             The results, the total bytes of records, and any reason besides bytes to respond at once (F15).
 
         Raises:
-            ColdReadError: lookups need pages that are not in memory, and the attempt may not wait.
+            ColdReadError: bytes must be loaded or verified first, and the attempt may not wait.
         """
         results: list[FetchPartitionResult] = []
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
         attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
-        attempt.partitions = len(requests)
-        may_wait, by_name, verifier = attempt.may_wait, self._partitions.by_name, self.verifier
+        by_name = self._partitions.by_name
         try:
             for request in requests:
                 own_trace = trace if trace and trace.request is request else None
                 partition = by_name.get((request.topic, request.partition))
-                checked_bytes = 0
                 try:
                     if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
                         result = FetchPartitionResult(self._lookup_error(request, partition))
                     else:
                         partition.traffic.fetches += counted
                         result = self._read_partition(
-                            partition, request, params, records_bytes, is_first, may_wait, own_trace
+                            partition, request, params, records_bytes, is_first, attempt, own_trace
                         )
-                        if result.records and verifier.is_due(partition.log, request, attempt, result):
-                            checked_bytes = result.records.length
-                            arguments = request, params, records_bytes, is_first, may_wait, own_trace
-                            again = partial(self._read_partition, partition, *arguments)
-                            result = verifier.verified(
-                                partition, request, attempt, result, again, trace=own_trace
-                            )
                 except ApiError as error:
                     result = FetchPartitionResult(error.code)
+                    if isinstance(error, CorruptRangeError):
+                        error.segment.check_counts.refused += counted
                     if own_trace:
                         own_trace.failure = error
                 except ColdReadError as error:
                     # Continue, so that the pages of all partitions are loaded in parallel.
+                    records_bytes += _expected_bytes(error, request)  # or more is checked than is sent
                     cold = error if cold is None else cold.joined(error)
-                    records_bytes += checked_bytes  # or more would be checked than fits in the response
                     continue
                 results.append(result)
                 if result.records is not None:
@@ -205,27 +197,31 @@ class FetchReader:
             return so_far or FetchReason.DIVERGING_EPOCH
         return so_far or FetchReason.PREFERRED_REPLICA
 
-    def _read_partition(  # noqa: PLR0917 - the verifier repeats the call
+    def _read_partition(  # noqa: PLR0917 - keyword arguments are slower
         self,
         partition: Partition,
         request: FetchPartition,
         params: FetchParams,
         used_bytes: int,
         is_first: bool,
-        may_wait: bool,
+        attempt: ReadAttempt,
         trace: ReadTrace | None,
     ) -> FetchPartitionResult:
         left_bytes = max(0, params.max_bytes - used_bytes)
         max_bytes, min_one_message = min(request.max_bytes, left_bytes), used_bytes == 0
         if trace:
-            trace.begin(partition, left_bytes)
+            trace.partition, trace.left_bytes = partition, left_bytes
+        may_wait = attempt.may_wait
+        own = attempt.own_checks if self._verifies_all or partition.log.corruption is not None else None
         if not params.is_from_follower:
             client = params.client_metadata
             if self._select_replica is not None and client is not None and partition.is_leader:
                 preferred = self._select_replica(client, partition, request.fetch_offset)
                 if preferred is not None and preferred != self._local_id:
                     return _redirect(partition, request, preferred, trace)
-            return partition.read(request, params, max_bytes, min_one_message, may_wait=may_wait, trace=trace)
+            return partition.read(
+                request, params, max_bytes, min_one_message, may_wait=may_wait, own_checks=own, trace=trace
+            )
 
         error = partition.access_error(request.current_leader_epoch, only_leader=True)
         if trace:
@@ -244,7 +240,9 @@ class FetchReader:
             trace.is_throttled = is_throttled
         if is_throttled or not is_local:
             max_bytes, min_one_message = 0, False
-        result = partition.read(request, params, max_bytes, min_one_message, may_wait=may_wait, trace=trace)
+        result = partition.read(
+            request, params, max_bytes, min_one_message, may_wait=may_wait, own_checks=own, trace=trace
+        )
         if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
             moved_away = ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE
             return FetchPartitionResult(moved_away, log_start_offset=result.log_start_offset)
@@ -282,6 +280,14 @@ class FetchReader:
         if not request.topic and request.topic_id != NULL_UUID:
             return ErrorCode.UNKNOWN_TOPIC_ID
         return self._partitions.missing_error(request.topic, request.partition)
+
+
+def _expected_bytes(cold: ColdReadError, request: FetchPartition) -> int:
+    """Return about how many bytes a partition will add to the response once its batches are verified."""
+    checks = [load for load in cold.loads if isinstance(load, BatchCheck)]
+    return min(
+        request.max_bytes, sum(min(check.length, check.request.size - check.position) for check in checks)
+    )
 
 
 def _redirect(

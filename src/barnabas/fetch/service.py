@@ -34,7 +34,7 @@ from barnabas.replica.partition import Partition
 from barnabas.replica.partition_traffic import count_out
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 from barnabas.timing.owners import closing_on_error, is_gone, outlive_peer
 from barnabas.timing.steps import Steps, next_iteration
 
@@ -129,7 +129,7 @@ class FetchService:
             watermark_moved=replicas.watermark_moved,
             select_replica=select_replica,
             is_throttled=is_throttled,
-            cold_tries_max=replicas.cold_lookups.tries_max,
+            cold_tries_max=replicas.disk_waits.tries_max,
             verifies_all=verifies_all,
         )
         self.selects_replicas = self.reader.selects_replicas
@@ -266,7 +266,7 @@ class FetchService:
 
     def _wait_for_disk(self, fetch: _Fetch, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
         fetch.attempt.deferrals_left -= 1
-        return self._replicas.cold_lookups.wait(cold, owner)
+        return self._replicas.disk_waits.wait(cold, owner)
 
     def park(  # noqa: PLR0917 - keyword arguments are slower, and the fast path calls this
         self,

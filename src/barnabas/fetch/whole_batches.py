@@ -26,11 +26,9 @@ def _whole_length(records: FileSlice, *, is_full: bool) -> int:
         if whole + HEADER_BYTES > records.length:
             return whole or records.length
         try:
-            header = records.leased.file.try_read_at(records.position + whole, LOG_OVERHEAD_BYTES)
+            header = records.leased.try_read_at(records.position + whole, LOG_OVERHEAD_BYTES)
         except OSError:  # sending the slice reports it
             break
-        if header is None:
-            records.leased.note_load(records.position + whole)
         size = LOG_OVERHEAD_BYTES + int.from_bytes(header[8:], "big") if header else 0
         if size < HEADER_BYTES or (not (whole or is_full) and records.length >= FEW_BATCHES * size):
             break  # also if it is not in the page cache, because the event loop must not wait

@@ -84,11 +84,15 @@ void count_traffic(PyObject *grant, const Batch *batch);
 /* Takes a log offline whose state may be half updated, and keeps the exception. */
 void abandon_log(PyObject *grant);
 
+/* The monotonic time by the clock of a VerifiedBytes. */
+int64_t now_ms_of(PyObject *verified);
+
 /* lookup.c */
 
 typedef struct {
     PyObject *segment; /* borrowed from the log */
     int64_t position, size;
+    int64_t scanned_from; /* the first byte on which the result rests */
     bool is_recent;
 } Found;
 
@@ -122,6 +126,7 @@ typedef struct {
     const Request *request;
     PyObject *grant, *segment, *position, *aborted;
     int64_t high_watermark, last_stable_offset, log_start_offset, start, length;
+    int64_t now_ms; /* monotonic, or -1 until a partition needs it */
     bool is_recent, is_skipped;
     bool is_short_and_cut; /* the limit ends the slice within a few batches */
 } Fetched;

@@ -18,6 +18,7 @@ static Decline read_all(Fetch *f) {
     for (Py_ssize_t i = 0; i < f->count; i++) {
         Fetched *one = &f->fetched[i];
         one->request = &f->requests.items[i];
+        one->now_ms = i ? one[-1].now_ms : -1;
         PyObject *topic = one->request->topic;
         if (topic != permitted_topic && !is_permitted(f->permitted, topic)) return TEXT("acl");
         permitted_topic = topic;

@@ -64,11 +64,15 @@ static PyObject *aborted_in(const Fetched *f) {
     return CALL(f->grant, "aborted", "OOL", f->segment, f->position, (long long)f->length);
 }
 
-/* Whether the slice has bytes from the disk that Python must verify first (F48). */
-static bool is_unchecked(const Fetched *f) {
-    PyObject *unchecked = SLOT(f->segment, unchecked);
-    return f->length && f->start < INT(unchecked, end) &&
-           !drop_is(CALL(unchecked, "overlaps", "LL", (long long)f->start, (long long)f->length), Py_False);
+/* Whether the slice, and the headers that led to it, were appended or verified recently enough (F48). */
+static bool is_verified(Fetched *f, const Found *found) {
+    int64_t from = found->scanned_from, length = f->start - from + Py_MAX(f->length, BATCH_HEADER_BYTES);
+    if (found->is_recent && f->length == 0) return true;
+    PyObject *verified = SLOT(f->segment, verified);
+    if (f->now_ms < 0) f->now_ms = now_ms_of(verified);
+    PyObject *appended = SLOT(verified, appended);
+    if (from >= field_of(appended, 0) && f->now_ms < field_of(appended, 4)) return true;
+    return drop_is(CALL(verified, "covers", "LL", (long long)from, (long long)length), Py_True);
 }
 
 /* Cuts the slice from the fetch offset to the bound or the limit, whichever comes first (F20, F21). */
@@ -86,7 +90,7 @@ static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bo
     *is_partial = length > 0 && limit < found.size;
     f->start = found.position;
     f->length = length > 0 && !*is_partial ? length : 0;
-    if (is_unchecked(f)) return TEXT("unchecked");
+    if (!is_verified(f, &found)) return TEXT("unchecked");
     f->is_recent = found.is_recent;
     f->is_short_and_cut = f->length > found.size && f->length < end - found.position &&
                           f->length < FEW_BATCHES * found.size;

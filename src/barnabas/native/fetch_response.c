@@ -28,7 +28,7 @@ static bool copy_records(Encoder *e, const Fetched *f) {
 static void put_records(Encoder *e, const Fetched *f) {
     put_length(&e->out, 4, f->length);
     if (f->length == 0 || copy_records(e, f) || !append_new(e->parts, take_bytes(&e->out))) return;
-    PyObject *slice = CALL(f->segment, "slice", "LL", (long long)f->start, (long long)f->length);
+    PyObject *slice = CALL(f->grant, "slice", "OLL", f->segment, (long long)f->start, (long long)f->length);
     e->out.failed |= !append_new(e->parts, slice);
 }
 

@@ -86,7 +86,25 @@ static void take_back(Write *writes, Py_ssize_t count) {
     if (type) PyErr_Restore(type, value, traceback);
 }
 
+int64_t now_ms_of(PyObject *verified) {
+    PyObject *now = CALL(SLOT(verified, clock), "monotonic_ms", NULL);
+    int64_t now_ms = as_int(now);
+    Py_XDECREF(now);
+    return now_ms;
+}
+
+/* Appended bytes are trusted for a limited time (F48). The reference is Log._write. */
+static void renew_trust(Write *writes, Py_ssize_t count) {
+    int64_t now_ms = -1;
+    for (Write *write = writes; write < writes + count; write++) {
+        PyObject *verified = SLOT(SLOT(write->grant, segment), verified);
+        if (now_ms < 0) now_ms = now_ms_of(verified);
+        if (now_ms >= INT(verified, renew_ms)) Py_XDECREF(CALL(SLOT(write->grant, log), "trust_appends", NULL));
+    }
+}
+
 bool write_all(Write *writes, Py_ssize_t count) {
+    renew_trust(writes, count);
     for (Write *write = writes; write < writes + count; write++)
         if (write->follows) previous_write(write)->is_followed = true;
     /* Opening a file may close another, so no Python code runs between here and the last native write. */
@@ -129,7 +147,7 @@ bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) 
         Py_END_ALLOW_THREADS
     }
     Py_DECREF(descriptor);
-    if (count != size) Py_XDECREF(CALL(SLOT(segment, _leased), "note_load", "L", (long long)position));
+    if (count != size) Py_XDECREF(CALL(SLOT(segment, _leased), "missed", NULL));
 #else
     (void)segment, (void)position, (void)into;
 #endif

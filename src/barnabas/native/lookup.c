@@ -44,15 +44,15 @@ static bool find_recent(PyObject *segment, int64_t offset, Found *found) {
     if (!open_columns(&c, SLOT(segment, _recent_offsets), SLOT(segment, _recent_positions))) return false;
     Py_ssize_t at = count_below(&c, offset);
     if (at < c.count) {
-        found->position = entry(&c.positions, at);
+        found->scanned_from = found->position = entry(&c.positions, at);
         found->size = (at + 1 < c.count ? entry(&c.positions, at + 1) : INT(segment, size)) - found->position;
     }
     close_columns(&c);
     return at < c.count;
 }
 
-/* Walks the batch headers from `found->position`. False too if a corrupt index entry leads past the offset. */
-static bool scan(PyObject *segment, int64_t offset, Found *found) {
+/* Walks the batch headers from `found->position`. False too if the first is not that of the index entry. */
+static bool scan(PyObject *segment, int64_t offset, int64_t indexed_offset, Found *found) {
     uint8_t window[WINDOW_BYTES];
     int64_t end = INT(segment, size), indexed = found->position;
     for (int reads = 0; reads < WINDOWS_MAX && found->position + BATCH_HEADER_BYTES <= end; reads++) {
@@ -67,7 +67,7 @@ static bool scan(PyObject *segment, int64_t offset, Found *found) {
             get_bytes(&r, 6); /* CRC and attributes */
             int64_t last_delta = get_int(&r, 4);
             if (found->size < BATCH_HEADER_BYTES || magic != 2 || last_delta < 0 || base_offset < 0) return false;
-            if (indexed && found->position == indexed && base_offset > offset) return false;
+            if (indexed && found->position == indexed && base_offset != indexed_offset - last_delta) return false;
             if (base_offset >= offset - last_delta) return true;
             found->position += found->size;
         }
@@ -83,9 +83,10 @@ static bool find_indexed(PyObject *segment, int64_t offset, Found *found) {
     Py_XDECREF(index); /* the columns keep its arrays */
     if (!is_open) return false;
     Py_ssize_t at = count_below(&c, offset - INT(segment, base_offset) + 1);
-    found->position = at ? entry(&c.positions, at - 1) : 0;
+    found->scanned_from = found->position = at ? entry(&c.positions, at - 1) : 0;
+    int64_t indexed_offset = at ? INT(segment, base_offset) + entry(&c.offsets, at - 1) : -1;
     close_columns(&c);
-    return scan(segment, offset, found);
+    return scan(segment, offset, indexed_offset, found);
 }
 
 bool find_batch(PyObject *grant, int64_t offset, Found *found) {

@@ -36,6 +36,7 @@ static bool is_cached(const Span *span) {
     long long page = sysconf(_SC_PAGESIZE), last = span->position + span->length - 1;
     uint64_t range[2] = {span->position, span->length}, pages[5];
     if (syscall(CACHESTAT_CALL, span->fd, range, pages, 0) == 0) {
+        if (pages[0] == 0) return can_read(span->fd, 1LL << 62); /* true if the file system refuses probes */
         if ((long long)pages[0] <= last / page - span->position / page) return false;
     } else {
         for (long long at = span->position; at < last; at += STRETCH_BYTES)

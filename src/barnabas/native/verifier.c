@@ -54,6 +54,7 @@ typedef struct {
 /* A piece stays in the CPU's cache between the read and the CRC. */
 enum { PIECE_BYTES = 256 * 1024, LANE_BYTES = 512 };
 enum { KEPT_BYTES_MAX = 64 }; /* less than a header is kept of the previous piece */
+enum { ANY_EPOCH = -1 };
 enum { LENGTH_AT = 8, MAGIC_AT = 16, LAST_DELTA_AT = 23 };
 
 /* For each byte of a CRC, what LANE_BYTES zeros make of it. Written once, with the GIL. */
@@ -123,7 +124,7 @@ INLINE int64_t field_at(const uint8_t *header, int position, int bytes) {
 }
 
 /* A batch after a gap in the offsets counts only once the next header shows that the two do not overlap. */
-static Place walk(Pieces *p, Place sound, int64_t limit) {
+static Place walk(Pieces *p, Place sound, int64_t limit, int64_t epoch) {
     Place next = sound;
     while (true) {
         while (p->in.end - p->in.at < BATCH_HEADER_BYTES)
@@ -136,6 +137,7 @@ static Place walk(Pieces *p, Place sound, int64_t limit) {
         sound = next;
         if (header[MAGIC_AT] != MAGIC || size < BATCH_HEADER_BYTES || size > p->end - sound.position) return sound;
         if (delta < 0 || base >= limit - delta) return sound;
+        if (epoch != ANY_EPOCH && field_at(header, LEADER_EPOCH_AT, 4) != epoch) return sound;
         uint64_t crc = UINT32_MAX;
         p->in.at += ATTRIBUTES_AT;
         for (int64_t left = size - ATTRIBUTES_AT; left > 0;) {
@@ -157,12 +159,12 @@ static bool is_usable() {
     return usable;
 }
 
-static Place pass_over(int fd, Place place, int64_t end, int64_t limit) {
+static Place pass_over(int fd, Place place, int64_t end, int64_t limit, int64_t epoch) {
     uint8_t *buffer = is_usable() ? malloc(KEPT_BYTES_MAX + PIECE_BYTES) : NULL;
     if (!buffer) return place;
     Pieces pieces = {fd, place.position, end, {buffer, buffer}, buffer};
     Py_BEGIN_ALLOW_THREADS
-    place = walk(&pieces, place, limit);
+    place = walk(&pieces, place, limit, epoch);
     Py_END_ALLOW_THREADS
     free(buffer);
     return place;
@@ -171,12 +173,12 @@ static Place pass_over(int fd, Place place, int64_t end, int64_t limit) {
 
 PyObject *pass_sound_batches(PyObject *, PyObject *args) {
     int fd;
-    long long end, limit;
+    long long end, limit, epoch;
     Place place;
-    if (!PyArg_ParseTuple(args, "iLLLL", &fd, &place.position, &end, &place.next_offset, &limit)) return NULL;
+    if (!PyArg_ParseTuple(args, "iLLLLL", &fd, &place.position, &end, &place.next_offset, &limit, &epoch)) return NULL;
 #ifdef KNOWS_CRC_INSTRUCTION
     if (place.position >= 0 && place.position < end && place.next_offset >= 0 && limit >= 0)
-        place = pass_over(fd, place, end, limit);
+        place = pass_over(fd, place, end, limit, epoch);
 #endif
     return Py_BuildValue("LL", place.position, place.next_offset);
 }
@@ -188,7 +190,7 @@ PyObject *pass_sound_bytes(PyObject *, PyObject *args) {
     if (!PyArg_ParseTuple(args, "y*LL", &piece, &place.next_offset, &limit)) return NULL;
 #ifdef KNOWS_CRC_INSTRUCTION
     Pieces whole = {-1, piece.len, piece.len, {piece.buf, (const uint8_t *)piece.buf + piece.len}, NULL};
-    if (place.next_offset >= 0 && limit >= 0 && is_usable()) place = walk(&whole, place, limit);
+    if (place.next_offset >= 0 && limit >= 0 && is_usable()) place = walk(&whole, place, limit, ANY_EPOCH);
 #endif
     PyBuffer_Release(&piece);
     return Py_BuildValue("LL", place.position, place.next_offset);

@@ -37,7 +37,6 @@ class BulkSend:
         "_socket_fd",
         "_yields",
         "is_blocked",
-        "missed",
         "sent_bytes",
     )
 
@@ -67,7 +66,6 @@ class BulkSend:
         self._lock = Lock()
         self.sent_bytes = 0
         self.is_blocked = False
-        self.missed: tuple[FileSlice, int] | None = None
 
     def run(self) -> None:
         """Send until the socket is full, a slice is not cached or `bytes_max` is reached. Thread-safe.
@@ -93,15 +91,15 @@ class BulkSend:
                     break
                 offset = 0
             self.sent_bytes, self.is_blocked = send_spans(self._socket_fd, spans, self._yields, self._refills)
-            if not self.is_blocked:
-                self.missed = self._stopped_in(spans)
+            if not self.is_blocked and isinstance(stopped := self._stopped_in(spans), FileSlice):
+                stopped.leased.missed()
 
-    def _stopped_in(self, spans: list[Span]) -> tuple[FileSlice, int] | None:
+    def _stopped_in(self, spans: list[Span]) -> Part | None:
         left = self.sent_bytes
         for part, span in zip(self._parts, spans, strict=False):
             length = span[2] if isinstance(span, tuple) else len(span)
             if left < length:
-                return (part, span[1] + left) if isinstance(part, FileSlice) else None
+                return part
             left -= length
         return None
 

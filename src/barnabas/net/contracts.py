@@ -311,14 +311,12 @@ class ThreadedSend(Protocol):
         is_copied: whether slices pass through memory instead of sendfile.
         is_blocked: it stopped because the socket was full.
         error: of the socket. It may have taken more than `sent_bytes`, so the response cannot continue.
-        missed: a slice and a file position that it could not read at once. The attempt may have begun a load.
     """
 
     is_copied: bool
     sent_bytes: int
     is_blocked: bool
     error: OSError | None
-    missed: tuple[FileSlice, int] | None
 
     def run(self) -> None:
         """Send without waiting, up to a limit or a slice that is not in the page cache."""

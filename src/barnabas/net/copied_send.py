@@ -45,7 +45,6 @@ class CopiedSend:
         self.sent_bytes = 0
         self.is_blocked = False
         self.error: OSError | None = None
-        self.missed: tuple[FileSlice, int] | None = None
 
     def run(self) -> None:
         with self._lock:
@@ -106,6 +105,4 @@ class CopiedSend:
             count = part.try_read_into(offset, into)
         except OSError:
             return 0
-        if count is None:
-            self.missed = part, part.position + offset
         return count or 0

@@ -6,9 +6,10 @@ through the loop's staging buffer. What the socket does not accept of it is read
 than a buffer per connection. Under TLS all slices are copied, from the same size on a sender thread too
 (`copied_send`).
 
-A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44). If any of
-it was loaded after the fetch had found it checked, it is verified before more is sent. A response that has
-begun cannot report an error, so a corrupt batch closes the connection, and the next fetch finds it (F48).
+Only verified bytes are sent (F48). A fetch has made sure of that, but the check can expire and pages can
+leave the page cache while a response is sent. `ColdReads` then loads and verifies the next piece, while the
+loop continues (F44). A response that has begun cannot report an error, so a corrupt batch closes the
+connection, and the next fetch finds it.
 
 Every slice is released exactly once: when it is sent or copied, or by `discard`.
 """
@@ -128,7 +129,6 @@ class OutputQueue:
 
     __slots__ = (
         "_bulk",
-        "_checked_at",
         "_cold_reads",
         "_corked",
         "_counters",
@@ -183,11 +183,10 @@ class OutputQueue:
         self._run_sender = run_sender
         self._refills = has_small_buffer
         self._bulk: ThreadedSend | None = None  # given to a sender thread, and not yet counted
-        self._checked_at = -1  # `UncheckedBytes.loads` when the first part, a slice, was verified here
         self.is_sending = False
         self._reading: FileSlice | None = None  # being read from disk
         self._read_error: OSError | None = None
-        self._warm_end = 0  # the first part, a slice, is known to be in the page cache up to here
+        self._warm_end = 0  # the first part, a slice, is known to be verified and cached up to here
 
     def __len__(self) -> int:
         return len(self._parts)
@@ -211,6 +210,8 @@ class OutputQueue:
             if part.__class__ is FileSlice:
                 if part.length:
                     self._parts.append(part)
+                    if self._cold_reads is not None:
+                        self._cold_reads.read_ahead(part)
                 else:
                     part.release()
             elif part:
@@ -278,9 +279,6 @@ class OutputQueue:
             try:
                 if part.__class__ is not FileSlice:
                     wanted, sent = self._send_heap(share_bytes)
-                elif self._needs_check(part):
-                    self._check(part)
-                    return Progress.READING
                 elif part.length >= self._zero_copy_min_bytes:
                     wanted, sent = self._send_file(part, share_bytes)
                 else:
@@ -307,7 +305,7 @@ class OutputQueue:
             return False
         if self._read_error is not None or self._warm_end > self._offset:
             return False  # the outcome of a cold read comes first
-        parts = list(takewhile(self._may_send, islice(self._parts, _GATHER_PARTS_MAX)))
+        parts = list(takewhile(self._is_verified, islice(self._parts, _GATHER_PARTS_MAX)))
         minimum = self._zero_copy_min_bytes if self._transport.zero_copy else 0
         large = [
             part.length
@@ -344,9 +342,6 @@ class OutputQueue:
         if bulk is None:
             return 0
         bulk.cancel()
-        if bulk.missed is not None:
-            part, position = bulk.missed
-            part.leased.note_load(position)
         self._count_and_advance(bulk.sent_bytes, is_copied=bulk.is_copied)
         return bulk.sent_bytes
 
@@ -363,7 +358,7 @@ class OutputQueue:
                     counters.send_files += 1
                     counters.zero_copy_bytes += length
                 if self._cold_reads is not None:
-                    self._cold_reads.was_ready(part.leased, part.position + offset, length)
+                    self._cold_reads.hits += 1
             else:
                 length = len(part) - offset
                 counters.sends += 1
@@ -407,11 +402,9 @@ class OutputQueue:
         """Send a slice with sendfile. Return the bytes offered (0 if not cached) and accepted."""
         offset = self._offset
         wanted = min(part.length - offset, share_bytes)
-        if self._cold_reads is not None:
-            if self._warm_end > offset:
-                wanted = min(wanted, self._warm_end - offset)
-            elif self._is_cold(part, offset, min(part.length - offset, COLD_PIECE_BYTES)):
-                return 0, 0
+        if self._warm_end <= offset and not self._make_ready(part, offset, is_missing=False):
+            return 0, 0
+        wanted = min(wanted, self._warm_end - offset)
         if not self._corked and len(self._parts) > 1:
             # sendfile has no MSG_MORE: without the cork, what follows the slice costs a packet of its own.
             self._corked = True
@@ -437,18 +430,17 @@ class OutputQueue:
         if part.guard is not None:
             # Checksums cover whole pieces, so a read across a boundary would read one twice.
             wanted = min(wanted, GUARD_PIECE_BYTES - self._offset % GUARD_PIECE_BYTES)
+        offset = self._offset
         try:
             self._raise_read_error()
-            if self._cold_reads is None or self._warm_end >= self._offset + wanted:
-                got = part.read_into(self._offset, staging[:wanted])
-            else:
-                tried = part.try_read_into(self._offset, staging[:wanted])
-                if tried is None:
-                    self._cold_reads.misses += 1
-                    self._bring_in(part, self._offset, min(part.length - self._offset, COLD_PIECE_BYTES))
+            got = None if self._warm_end > offset else part.try_read_into(offset, staging[:wanted])
+            if got is None:
+                if self._warm_end <= offset and not self._make_ready(part, offset, is_missing=True):
                     return 0, 0
-                self._cold_reads.was_ready(part.leased, part.position + self._offset, wanted)
-                got = tried
+                wanted = min(wanted, self._warm_end - offset)
+                got = part.read_loaded_into(offset, staging[:wanted])
+            elif self._cold_reads is not None:
+                self._cold_reads.hits += 1
         except OSError as error:
             raise SliceError(part, error) from error
         if got < wanted:
@@ -459,51 +451,31 @@ class OutputQueue:
         self._counters.staged_bytes += min(sent, wanted)
         return wanted, sent
 
-    def _is_cold(self, part: FileSlice, offset: int, wanted: int) -> bool:
-        """Return whether a range is missing from the page cache, and if so start reading it."""
-        cold_reads = self._cold_reads
-        assert cold_reads is not None
+    def _make_ready(self, part: FileSlice, offset: int, *, is_missing: bool) -> bool:
+        """Return whether the next piece of a slice may be sent now. If not, a worker thread loads it."""
+        length, cold_reads = min(part.length - offset, COLD_PIECE_BYTES), self._cold_reads
         try:
             self._raise_read_error()
-            is_ready = cold_reads.is_ready(part.leased, part.position + offset, wanted)
+            is_ready = not is_missing and part.is_ready(offset, length)
+            self._warm_end = offset + length
+            if cold_reads is None:
+                if not is_ready:
+                    part.load(offset, length).run_now()
+                return True
+            if is_ready:
+                cold_reads.hits += 1
+            else:
+                self._reading = part
+                cold_reads.read(part.load(offset, length), self._on_slice_loaded)
         except OSError as error:
             raise SliceError(part, error) from error
-        if is_ready:
-            self._warm_end = offset + wanted
-            return False
-        self._bring_in(part, offset, wanted)
-        return True
+        return is_ready
 
-    def _bring_in(self, part: FileSlice, offset: int, length: int) -> None:
-        assert self._cold_reads is not None
-        self._reading = part
-        self._warm_end = offset + length
-        self._cold_reads.read(part.leased, part.position + offset, length, self._on_slice_loaded)
-
-    def _may_send(self, part: Part) -> bool:
-        return part.__class__ is not FileSlice or not self._needs_check(part)
-
-    def _needs_check(self, part: FileSlice) -> bool:
-        if self._cold_reads is None or not part.is_unchecked:
-            return False
-        return part is not self._parts[0] or self._checked_at != part.leased.unchecked.loads
-
-    def _check(self, part: FileSlice) -> None:
-        """Have a worker thread verify the first part. It begins with a batch, so all of it is read."""
-        leased, error = part.leased, self._read_error
-        assert self._cold_reads is not None
-        assert leased.batches is not None
-        if error is not None:
-            raise SliceError(part, error) from error
-        self._reading = part
-        work = leased.batches.recheck(leased.file, part.position, part.length)
-        self._cold_reads.check(leased, part.position, part.length, work, self._on_slice_checked)
-
-    def _on_slice_checked(self, error: OSError | None) -> None:
-        if self._reading is not None and error is None:
-            self._checked_at = self._reading.leased.unchecked.loads
-            self._warm_end = min(self._offset + COLD_PIECE_BYTES, self._reading.length)
-        self._on_slice_loaded(error)
+    def _is_verified(self, part: Part) -> bool:
+        if part.__class__ is not FileSlice:
+            return True
+        offset = self._offset if part is self._parts[0] else 0
+        return part.is_verified(offset, part.length - offset)
 
     def _on_slice_loaded(self, error: OSError | None) -> None:
         if self._reading is None:
@@ -534,7 +506,7 @@ class OutputQueue:
             offset -= length
             if part.__class__ is FileSlice:
                 part.release()
-                self._warm_end, self._checked_at = 0, -1
+                self._warm_end = 0
             else:
                 self.heap_bytes -= length
         self._offset = offset
@@ -545,7 +517,7 @@ def copy_head(
 ) -> tuple[list[Buffer], list[FileSlice], int]:
     """Read the slices among the leading parts into `staging`, so that one call can send them all.
 
-    Stops before a part that does not fit, a slice for sendfile, or one that is not cached or not checked.
+    Stops before a part that does not fit, a slice for sendfile, or one that is not cached or not verified.
 
     Returns:
         The bytes of each leading part, the slices among them (not released), and the size of those slices.
@@ -560,22 +532,15 @@ def copy_head(
         if part.__class__ is FileSlice:
             length = part.length
             end = start + length
-            is_unchecked = part.leased.unchecked.end and cold_reads is not None and part.is_unchecked
-            if end > room or length >= zero_copy_min_bytes or is_unchecked:
+            if end > room or length >= zero_copy_min_bytes:
                 break
             piece = staging[start:end]
             try:
-                if cold_reads is None:
-                    got: int | None = part.read_into(0, piece)
-                elif part.guard is None:
-                    got = part.leased.file.try_read_into(part.position, piece)
-                else:
-                    got = part.try_read_into(0, piece)
+                got = part.try_read_into(0, piece)
             except OSError as error:
                 raise SliceError(part, error) from error
             if got != length:
                 if got is None:
-                    part.leased.note_load(part.position)
                     break
                 raise _cut(part, got)
             pieces.append(piece)
@@ -587,7 +552,9 @@ def copy_head(
                 break
             pieces.append(part)  # type: ignore[arg-type]
     if slices and cold_reads is not None:
-        cold_reads.were_ready(slices)
+        cold_reads.hits += len(slices)
+        for part in slices:
+            cold_reads.read_ahead(part)
     return pieces, slices, start
 
 

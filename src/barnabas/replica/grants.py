@@ -42,6 +42,7 @@ from barnabas.storage.producer_state.states import AppendOrigin, EndTransactionM
 from barnabas.storage.segment import RECENT_BATCHES_MAX, RELATIVE_OFFSET_MAX, LogSegment
 from barnabas.storage.segment_factory import index_entries_left
 from barnabas.system.disk import Buffer
+from barnabas.system.region import FileSlice
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -223,9 +224,12 @@ class Grant:
         """Take the log directory offline after a failed append."""
         self.log.directory.failed(error, f"appending to {self.log.name}")
 
+    def slice(self, segment: LogSegment, position: int, length: int) -> FileSlice:
+        return FileSlice(segment.leased, position, length, self.log)
+
     def aborted(self, segment: LogSegment, start: LogOffsetMetadata, length: int) -> list[AbortedTransaction]:
         """Return the aborted transactions that overlap a range of a segment (F17), or raise ColdReadError."""
-        log, records = self.log, segment.slice(start.position_in_segment, length)
+        log, records = self.log, self.slice(segment, start.position_in_segment, length)
         try:
             data = FetchDataInfo(start, records)
             return log_read.aborted_transactions(

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import TIME_SEARCH_TRIES_MAX
-from barnabas.replica.cold_lookups import ColdLookups
+from barnabas.replica.disk_waits import DiskWaits
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.offset_requests import (
@@ -25,7 +25,7 @@ from barnabas.replica.offset_requests import (
     ListOffsetsResult,
 )
 from barnabas.replica.partition import Partition
-from barnabas.storage.cold_lookup import RANGES_MAX, SCAN_BYTES
+from barnabas.storage.indexes.cold_indexes import RANGES_MAX
 from barnabas.storage.offset_lookup import (
     EARLIEST_LOCAL_TIMESTAMP,
     EARLIEST_PENDING_UPLOAD_TIMESTAMP,
@@ -35,7 +35,8 @@ from barnabas.storage.offset_lookup import (
     SearchProgress,
 )
 from barnabas.storage.remote_tier import RemotePendingError, RemoteTier
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.storage.verified_reader import CHECKED_BYTES_MIN
+from barnabas.system.file_load import ColdReadError
 from barnabas.timing.owners import closing_on_error, is_gone
 from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
 
@@ -67,7 +68,7 @@ class OffsetsByTime:
 
     __slots__ = ("_lookups", "_partitions", "_steps")
 
-    def __init__(self, partitions: HostedPartitions, lookups: ColdLookups, steps: StepRunner) -> None:
+    def __init__(self, partitions: HostedPartitions, lookups: DiskWaits, steps: StepRunner) -> None:
         self._steps = steps
         self._partitions = partitions
         self._lookups = lookups
@@ -163,7 +164,7 @@ class OffsetsByTime:
                         yield from in_thread(work)
                     except ApiError as error:
                         waiting.popleft().result = ListOffsetsResult(error_code=error.code)
-                if cold is not None and (len(cold.ranges) >= RANGES_MAX or not waiting):
+                if cold is not None and (len(cold.loads) >= RANGES_MAX or not waiting):
                     yield from self._lookups.wait(cold, owner)
                     waiting.extendleft(reversed(deferred))
                     cold, deferred = None, []
@@ -180,7 +181,7 @@ def _scan_bytes(tries: int, tries_max: int) -> int | None:
     """Return how many bytes a timestamp search reads ahead on a cache miss, or None if it may block."""
     if tries_max == 0 or tries >= TIME_SEARCH_TRIES_MAX:
         return None
-    return min(SCAN_BYTES << tries, SCAN_BYTES_MAX)
+    return min(CHECKED_BYTES_MIN << tries, SCAN_BYTES_MAX)
 
 
 def list_offset(

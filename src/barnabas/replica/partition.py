@@ -40,6 +40,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_damage import LogDamage
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates, VerificationState
+from barnabas.storage.verified_reader import CorruptRangeError, OwnChecks
 from barnabas.system.disk import Buffer
 
 NO_LEADER: Final = -1
@@ -320,6 +321,7 @@ class Partition:
         min_one_message: bool,
         *,
         may_wait: bool = True,
+        own_checks: OwnChecks | None = None,
         trace: ReadTrace | None = None,
     ) -> FetchPartitionResult:
         """Return this partition's fetch result: records or an error (F10-F17). The caller releases the slice.
@@ -327,7 +329,8 @@ class Partition:
         Args:
             max_bytes: the lower of the partition's limit and what remains of the request's.
             min_one_message: return the first batch whole even above max_bytes (F7).
-            may_wait: whether a lookup may block on the disk. If not, it raises ColdReadError (F44).
+            may_wait: whether it may block on the disk. If not, it raises ColdReadError (F44).
+            own_checks: see `VerifiedReader`.
             trace: gets the steps of this read, for `explain fetch`.
         """
         error = self.access_error(request.current_leader_epoch, params.fetch_only_leader)
@@ -376,6 +379,7 @@ class Partition:
                 min_one_message=min_one_message,
                 include_aborted=is_read_committed,
                 may_wait=may_wait,
+                own_checks=own_checks,
                 trace=trace.log if trace else None,
             )
         except ApiError as failure:
@@ -415,7 +419,8 @@ class Partition:
 
     def _read_failed(self, failure: ApiError, offset: int) -> None:
         segment = self.log.segments.floor(offset)  # all replicas share the remote tier
-        if failure.code is ErrorCode.CORRUPT_MESSAGE and segment is not None:
+        is_reported = isinstance(failure, CorruptRangeError)
+        if failure.code is ErrorCode.CORRUPT_MESSAGE and segment is not None and not is_reported:
             position = 0
             with suppress(ApiError, OSError):
                 position = segment.index_at_offset(offset).lookup(offset)[1]

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from barnabas.replica.offset_snapshot import OffsetSnapshot
     from barnabas.replica.partition import Partition
     from barnabas.storage.offset_metadata import LogOffsetMetadata
-    from barnabas.storage.slice_check import CheckedSlice
 
 
 @dataclass(slots=True)
@@ -29,7 +28,6 @@ class ReadTrace:
         offsets, bound: as captured before the read (F5, F13).
         diverging: as `Partition.diverging_epoch` returned it (F16).
         is_in_range: whether the fetch offset is between the log's start and end (F14).
-        checked: what the verifier found in the slice; None if it needed no check (F48).
         failure: what ended the read with an error, if that was raised.
     """
 
@@ -44,9 +42,4 @@ class ReadTrace:
     diverging: tuple[int, int] | None = None
     is_in_range: bool | None = None
     log: LogTrace = field(default_factory=LogTrace)
-    checked: CheckedSlice | None = None
     failure: ApiError | None = None
-
-    def begin(self, partition: Partition, left_bytes: int) -> None:
-        """Note the partition. The verifier can repeat a read, so the log's steps start over."""
-        self.partition, self.left_bytes, self.log = partition, left_bytes, LogTrace()

@@ -22,9 +22,9 @@ from barnabas.metadata.image import (
     PartitionImage,
 )
 from barnabas.replica.appends import Appends
-from barnabas.replica.cold_lookups import ColdLookups
 from barnabas.replica.delayed_delete_records import DelayedDeleteRecords, DeleteRecordsReason
 from barnabas.replica.delayed_produce import DelayedProduce, Undecided
+from barnabas.replica.disk_waits import DiskWaits
 from barnabas.replica.fetch import (
     FetchReason,
 )
@@ -92,7 +92,7 @@ class ReplicaManager:
         self.clock = clock
         self.logs = log_manager
         self._image = image
-        self.cold_lookups = ColdLookups(cold_reads)
+        self.disk_waits = DiskWaits(cold_reads)
         self.partitions = HostedPartitions(
             local_id=local_id,
             image=image,
@@ -114,7 +114,7 @@ class ReplicaManager:
             clock,
             self._wake,
             self.grants,
-            retry_check=RetryCheck(steps, self.cold_lookups),
+            retry_check=RetryCheck(steps, self.disk_waits),
         )
         self.append = self.appends.append
         self.fetch_reasons: Counter[FetchReason] = Counter()
@@ -230,7 +230,7 @@ class ReplicaManager:
         self.appends.unanswered.connection_gone(owner)
         return (
             self.fetch_purgatory.cancel_owner(owner)
-            + self.cold_lookups.cancel_owner(owner)
+            + self.disk_waits.cancel_owner(owner)
             + self._produces.cancel_owner(owner)
             + self._deletions.cancel_owner(owner)
         )
@@ -242,7 +242,7 @@ class ReplicaManager:
         """See `OffsetsByTime.list_offsets`."""
         from barnabas.replica.list_offsets import OffsetsByTime  # noqa: PLC0415
 
-        return OffsetsByTime(self.partitions, self.cold_lookups, self.steps).list_offsets
+        return OffsetsByTime(self.partitions, self.disk_waits, self.steps).list_offsets
 
     def offset_for_leader_epoch(self, partitions: Sequence[LeaderEpochPartition]) -> list[EpochEndOffset]:
         from barnabas.replica.list_offsets import end_offset_for_leader_epoch  # noqa: PLC0415

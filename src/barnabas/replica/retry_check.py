@@ -13,13 +13,13 @@ from functools import partial
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.replica.cold_lookups import ColdLookups
+from barnabas.replica.disk_waits import DiskWaits
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartitionResult
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state.same_records import has_other_records
-from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.disk import Buffer
+from barnabas.system.file_load import ColdReadError
 from barnabas.system.region import FileSlice
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
@@ -35,11 +35,11 @@ class Repeated(NamedTuple):
 class RetryCheck:
     """Reads and compares on worker threads, so a retry delays only its own response."""
 
-    __slots__ = ("_cold_lookups", "_steps")
+    __slots__ = ("_disk_waits", "_steps")
 
-    def __init__(self, steps: StepRunner, cold_lookups: ColdLookups) -> None:
+    def __init__(self, steps: StepRunner, disk_waits: DiskWaits) -> None:
         self._steps = steps
-        self._cold_lookups = cold_lookups
+        self._disk_waits = disk_waits
 
     def check_and_respond(
         self, repeated: Sequence[Repeated], respond: Callable[[AppendOutcome], None], outcome: AppendOutcome
@@ -64,9 +64,8 @@ class RetryCheck:
         if stored is None:
             return False
         try:
-            if not stored.leased.file.is_cached(stored.position, stored.length):
-                stored.leased.note_load(stored.position)
-            return (yield from in_thread(lambda: has_other_records(records, stored.read())))
+            content = yield from self._disk_waits.read(stored)
+            return (yield from in_thread(partial(has_other_records, records, content)))
         except OSError:
             return False
         finally:
@@ -74,14 +73,14 @@ class RetryCheck:
 
     def _find(self, partition: Partition, offset: int) -> Steps[FileSlice | None]:
         """Return the local batch that holds an offset, or the next one; None if it cannot be read."""
-        tries_max = self._cold_lookups.tries_max
+        tries_max = self._disk_waits.tries_max
         for _ in range(tries_max + 1):
             try:
                 if partition.access_error(partition.leader_epoch, only_leader=False):
                     break  # its log may be closed
                 return _batch_at(partition.log, offset, may_wait=not tries_max)
             except ColdReadError as cold:
-                yield from self._cold_lookups.wait(cold, None)
+                yield from self._disk_waits.wait(cold, None)
             except ApiError:
                 break
         return None

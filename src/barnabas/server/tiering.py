@@ -137,7 +137,9 @@ class Tiering:
                 on_evicted=self._free,
             ),
             lookups=cache(capacity=_LOOKUP_CACHE_BYTES, entries_max=4096),
-            store_chunk=lambda content, log_dir: CachedChunk(content, cache_dir or log_dir, page_cache),
+            store_chunk=lambda content, log_dir: CachedChunk(
+                content, cache_dir or log_dir, page_cache, self._services.clock
+            ),
             checkpoint_log_starts=self._services.logs.registry.checkpoints.when_log_starts_are_written,
             write_epochs_of=self._services.logs.registry.checkpoints.write_epochs_of,
             lower_recovery_point=self._services.logs.registry.lower_recovery_point,

@@ -117,6 +117,8 @@ def find_offset(
             scanned.append(BatchPlace(base_offset, base_offset + last_delta, position, size))
         if base_offset + last_delta >= offset:
             return BatchPlace(base_offset, base_offset + last_delta, position, size)
+        if position + size > end:
+            raise corrupt(file, position, f"a batch of {size} bytes reaches beyond byte {end}")
         position += size
         window_bytes = _WINDOW_BYTES if size <= _SMALL_BATCH_BYTES else HEADER_BYTES
     return None
@@ -176,6 +178,8 @@ def read_heads_in_order(file: DiskFile, end: int, base_offset: int) -> Iterator[
         if head.base_offset < due or head.last_offset - base_offset > RELATIVE_OFFSET_MAX:
             what = f"offsets {head.base_offset} to {head.last_offset} after {due - 1}"
             raise corrupt(file, head.position, what)
+        if head.position + head.size > end:
+            raise corrupt(file, head.position, f"a batch of {head.size} bytes reaches beyond byte {end}")
         yield head
         due = head.last_offset + 1
 

@@ -35,6 +35,7 @@ from barnabas.storage.incoming_batches import (
     stamp_batches,
     take_batches,
 )
+from barnabas.storage.indexes.transaction_index import CorruptTransactionIndexError
 from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.log_closing import begin_close
 from barnabas.storage.log_config import LogConfig
@@ -61,8 +62,17 @@ from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
 from barnabas.storage.segment_replacement import SegmentReplacement, SegmentReplacer
 from barnabas.storage.segments import Segments
 from barnabas.storage.truncation import LogTruncation
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.storage.verified_reader import (
+    CorruptRangeError,
+    OwnChecks,
+    VerifiedReader,
+    check_ahead,
+    check_slice,
+)
 from barnabas.system.disk import Buffer, DiskFile, FileReplacements
+from barnabas.system.file_load import ColdReadError, FileLoad
+from barnabas.system.region import FileSlice
+from barnabas.system.verified_bytes import Span
 from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
@@ -179,8 +189,6 @@ class Log:
         self.segment_factory = factory
         active = segments.active
         self.log_end_offset_metadata = LogOffsetMetadata(log_end_offset, active.base_offset, active.size)
-        self.first_unstable_offset: LogOffsetMetadata | None = None
-        self.update_first_unstable_offset()
         self.config = config
         self.durability = durability
         self.is_idle = as_closed
@@ -196,6 +204,8 @@ class Log:
         self.moves = 0
         self.damage: LogDamage | None = None
         self.on_damage: Callable[[Log, bool], None] | None = None
+        self.first_unstable_offset: LogOffsetMetadata | None = None
+        self.update_first_unstable_offset()
 
     def __repr__(self) -> str:
         return f"Log({self.name}, {self.log_start_offset}..{self.log_end_offset})"
@@ -269,13 +279,17 @@ class Log:
     def repair_count(self) -> int:
         return 0 if self.damage is None else self.damage.repairs
 
-    def report_damage(self, reason: str, *, rescan: bool = True, at: tuple[int, int] = WHOLE_LOG) -> None:
-        """Record a finding, unless it is known. With `rescan`, it outlasts a restart."""
+    def report_damage(self, reason: str, *, rescan: bool = True, at: tuple[int, int] = WHOLE_LOG) -> bool:
+        """Record a finding and return True, unless it is known. With `rescan`, it outlasts a restart."""
         findings = self.damage_record().findings
-        if at not in findings and len(findings) < FINDINGS_MAX:
-            self.set_findings({**findings, at: reason})
-            if self.on_damage is not None:
-                self.on_damage(self, rescan)
+        if at in findings or len(findings) >= FINDINGS_MAX:
+            return False
+        for segment in self.segments if at == WHOLE_LOG else filter(None, [self.segments.floor(at[0])]):
+            segment.verified.forget()
+        self.set_findings({**findings, at: reason})
+        if self.on_damage is not None:
+            self.on_damage(self, rescan)
+        return True
 
     def report_if_removed(self, segment: LogSegment) -> bool:
         """Record a finding if a segment's log file is gone from a directory that is still there."""
@@ -320,6 +334,7 @@ class Log:
         min_one_message: bool = False,
         include_aborted: bool = False,
         may_wait: bool = True,
+        own_checks: OwnChecks | None = None,
         trace: LogTrace | None = None,
     ) -> FetchDataInfo:
         """Read from `start_offset`: return a file slice within one segment, and its position (F14, F18-F23).
@@ -330,10 +345,10 @@ class Log:
             max_bytes: may end the slice inside a batch.
             min_one_message: return the whole first batch even above max_bytes (KIP-74).
             include_aborted: also return the aborted transactions of the range (F17).
-            trace: gets the steps of this read, for `explain fetch`.
+            may_wait, own_checks, trace: see `VerifiedReader`. The slice has only verified batches (F48).
 
         Raises:
-            ColdReadError: the lookup would wait for the disk and `may_wait` is false (F44).
+            ColdReadError: the read would wait for the disk and `may_wait` is false (F44).
             ApiError: OFFSET_OUT_OF_RANGE outside [log start, log end], CORRUPT_MESSAGE.
         """
         self.directory.check()
@@ -347,7 +362,8 @@ class Log:
             data = FetchDataInfo(start_metadata)
         else:
             try:
-                found = self._find(start_offset, may_wait, trace)
+                reader = VerifiedReader(self, may_wait, own_checks, trace)
+                found = reader.find(start_offset, max_bytes)
                 if found is None:
                     if start_offset < self.segments.first.base_offset:
                         if trace:
@@ -364,6 +380,7 @@ class Log:
                 else:
                     segment, position, size = found
                     data = log_read.cut_slice(
+                        reader,
                         segment,
                         LogOffsetMetadata(start_offset, segment.base_offset, position),
                         first_batch_size=size,
@@ -383,17 +400,13 @@ class Log:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"the remote tier of {self.name} is not connected")
         return self.remote
 
-    def _find(
-        self, offset: int, may_wait: bool = True, trace: LogTrace | None = None
-    ) -> tuple[LogSegment, int, int] | None:
-        """Return (segment, position, size) of the first batch ending at or after `offset`, or None (F18)."""
-        segment = self.segments.floor(offset)
-        while segment is not None:
-            found = segment.find(offset, may_wait, trace.look_in(segment) if trace else None)
-            if found is not None:
-                return segment, found[0], found[1]
-            segment = self.segments.higher(segment.base_offset)
-        return None
+    def load_slice(self, records: FileSlice, offset: int, length: int) -> FileLoad:
+        """See `BatchSource`."""
+        return check_slice(self, records, offset, length)
+
+    def load_ahead(self, records: FileSlice, span: Span, length: int) -> FileLoad | None:
+        """See `BatchSource`."""
+        return check_ahead(self, records, span, length)
 
     def _add_aborted(self, data: FetchDataInfo, segment: LogSegment | None, may_wait: bool) -> None:
         data.aborted_transactions = []
@@ -407,8 +420,10 @@ class Log:
                     self.log_end_offset,
                     may_wait=may_wait,
                 )
-            except ColdReadError, ApiError:
+            except (ColdReadError, ApiError) as error:
                 data.records.release()
+                if isinstance(error, CorruptTransactionIndexError):
+                    self.damage_record().has_corrupt_aborts = True
                 raise
             except OSError as error:
                 data.records.release()
@@ -427,7 +442,12 @@ class Log:
         if offset < self.segments.first.base_offset:
             return LogOffsetMetadata(offset)
         try:
-            found = self._find(offset)
+            found = VerifiedReader(self).find(offset)
+        except CorruptRangeError as error:
+            if error.corruption.offset != offset:
+                raise
+            # A bound may lie at a corrupt batch, and the batches before it are still served.
+            return LogOffsetMetadata(offset, error.segment.base_offset, error.corruption.position)
         except OSError as error:
             raise self.directory.failed(error, f"reading {self.name}") from error
         return (
@@ -614,9 +634,16 @@ class Log:
                     segment = self._roll(end)
                 else:
                     segment = self._roll_for(first_offset, incoming.size)
+            if self.segment_factory.clock.monotonic_ms() >= segment.verified.renew_ms:
+                self.trust_appends()
             return segment.append(parts)
         except OSError as error:
             raise self.directory.failed(error, f"appending to {self.name}") from error
+
+    def trust_appends(self) -> None:
+        """Let the next appends be served without a check. Validation has verified their CRCs (F48)."""
+        active = self.segments.active
+        active.verified.begin_appends(active.size, self.log_end_offset)
 
     def _index_batch(self, head: BatchHead, position: int, marker: EndTransactionMarker | None) -> None:
         segment = self.segments.active

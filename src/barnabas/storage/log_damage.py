@@ -30,6 +30,7 @@ class LogDamage:
         lost_offsets: the ranges of which the last repair found no intact batch.
         hands_over: this replica has handed over, and will again if it is elected. Consumers wait for that.
         epochs_fit: False once the batches contradict the leader epoch cache. It then judges none of them.
+        has_corrupt_aborts: a fetch could not load a transaction index, and the repair has not yet reacted.
     """
 
     findings: Mapping[tuple[int, int], str] = field(default_factory=dict)
@@ -40,6 +41,7 @@ class LogDamage:
     lost_offsets: Sequence[range] = ()
     hands_over: bool = False
     epochs_fit: bool = True
+    has_corrupt_aborts: bool = False
 
     @property
     def may_refuse_reads(self) -> bool:

@@ -121,9 +121,10 @@ def chain_of(notes: Mapping[int, SegmentNote], base_offset: int, end_offset: int
 
 
 def describe_segment(disk: Disk, segment: LogSegment, next_base: int, has_aborts: bool = True) -> SegmentNote:
-    """Return the note for a segment as its files are now. Raises OSError."""
+    """Return the note for a segment as its files are now, and have it expect that CRC. Raises OSError."""
     aborts = _read(disk, segment.path(TRANSACTION_INDEX_SUFFIX)) if has_aborts else b""
-    return SegmentNote(segment.base_offset, segment.size, next_base, crc32c(aborts, 0))
+    segment.aborts_crc = crc32c(aborts, 0)
+    return SegmentNote(segment.base_offset, segment.size, next_base, segment.aborts_crc)
 
 
 def add_segment(disk: Disk, segment: LogSegment, next_base: int) -> None:

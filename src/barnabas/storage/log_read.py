@@ -6,7 +6,7 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.read_trace import Cut, LogTrace
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segments import Segments
-from barnabas.system.region import FileSlice
+from barnabas.storage.verified_reader import VerifiedReader
 
 
 def end_position(segment: LogSegment, bound: LogOffsetMetadata) -> int | None:
@@ -19,6 +19,7 @@ def end_position(segment: LogSegment, bound: LogOffsetMetadata) -> int | None:
 
 
 def cut_slice(
+    reader: VerifiedReader,
     segment: LogSegment,
     place: LogOffsetMetadata,
     *,
@@ -36,7 +37,7 @@ def cut_slice(
         trace.cut = Cut(position, first_batch_size, end, max_bytes, limit, length)
     if length <= 0:
         return FetchDataInfo(place)
-    return FetchDataInfo(place, FileSlice(segment.leased, position, length), limit < first_batch_size)
+    return FetchDataInfo(place, reader.slice(segment, position, length), limit < first_batch_size)
 
 
 def aborted_transactions(

@@ -1,7 +1,8 @@
 """Finds the offset for a timestamp, for ListOffsets.
 
-The result is exact. The time index gives a position at or before the record, batch headers are walked from
-there, and only candidate batches are decoded.
+The result is exact. The time index gives an offset at or before the record, verified batch headers are walked
+from there, and only candidate batches are decoded. No CRC covers the time index, so a search relies on no
+single entry: a segment is skipped only once a batch has confirmed its largest timestamp (F48).
 """
 
 from __future__ import annotations
@@ -24,10 +25,13 @@ from barnabas.protocol.record_batch import (
 )
 from barnabas.protocol.record_walk import find_record
 from barnabas.protocol.records_one_by_one import RecordTooLargeError, check_record_sizes
-from barnabas.storage import cold_lookup
 from barnabas.storage.batch_scan import BatchPlace, corrupt, find_timestamp
+from barnabas.storage.indexes import cold_indexes
 from barnabas.storage.segment import LogSegment
+from barnabas.storage.verified_reader import CorruptRangeError, VerifiedReader
+from barnabas.storage.verifier import PIECE_BYTES
 from barnabas.system.disk import Buffer
+from barnabas.system.file_load import ColdReadError
 
 if TYPE_CHECKING:
     from barnabas.storage.log import Log
@@ -76,14 +80,7 @@ def find_offset_for_timestamp(
     """
     epochs = log.leader_epochs
     if timestamp >= 0 or timestamp == MAX_TIMESTAMP:
-        unknown = [segment for segment in log.segments if not segment.knows_max_timestamp]
-        is_pausing = progress is not None and len(unknown) > _AGES_PER_STEP
-        if scan_bytes is not None:
-            cold_lookup.require_max_timestamps(unknown[:_AGES_PER_STEP] if is_pausing else unknown)
-        if is_pausing:
-            for segment in unknown[:_AGES_PER_STEP]:
-                _ = segment.max_timestamp  # known from now on
-            raise SearchPausedError
+        _confirm_ages(log, scan_bytes, progress)
     if timestamp >= 0:
         return _first_at_or_after(log, timestamp, scan_bytes, progress)
     if timestamp == LATEST_TIMESTAMP:
@@ -108,10 +105,8 @@ def _first_at_or_after(
         if segment.largest_timestamp >= timestamp:
             if scan_bytes is not None:
                 segment.require_indexes()
-            _, indexed_offset = segment.time_index.lookup(timestamp)
-            found = _search_segment(
-                segment, max(indexed_offset, wanted.from_offset), wanted, scan_bytes, progress
-            )
+            near_offset = max(segment.time_index.search_start(timestamp), wanted.from_offset)
+            found = _search_segment(log, segment, near_offset, wanted, scan_bytes, progress)
             # Kafka stops at this segment even if its matching records were deleted.
             if found is not None:
                 return found
@@ -130,7 +125,46 @@ def _of_max_timestamp(
     if scan_bytes is not None:
         latest.require_indexes()
     wanted = _Wanted(latest.max_timestamp, 0, log.config.max_decompressed_message_bytes)
-    return _search_segment(latest, latest.max_timestamp_offset, wanted, scan_bytes, progress)
+    near_offset = latest.time_index.search_start(latest.max_timestamp)
+    return _search_segment(log, latest, near_offset, wanted, scan_bytes, progress)
+
+
+def _confirm_ages(log: Log, scan_bytes: int | None, progress: SearchProgress | None) -> None:
+    """Compare each segment's largest timestamp with its batch, and rebuild the indexes if they differ."""
+    doubtful = [segment for segment in log.segments if not segment.is_age_confirmed]
+    is_pausing = progress is not None and len(doubtful) > _AGES_PER_STEP
+    due = doubtful[:_AGES_PER_STEP] if is_pausing else doubtful
+    if scan_bytes is not None:
+        cold_indexes.require_max_timestamps(due)
+    reader = VerifiedReader(log, may_wait=scan_bytes is None)
+    cold: ColdReadError | None = None
+    try:
+        for segment in due:
+            try:
+                if segment.size and not segment.indexes_rebuilt and not _has_its_age(reader, segment):
+                    segment.rebuild_indexes()
+                segment.is_age_confirmed = True
+            except ColdReadError as met:
+                cold = met if cold is None else cold.joined(met)
+    except BaseException:
+        if cold is not None:
+            cold.release()
+        raise
+    if cold is not None:
+        raise cold
+    if is_pausing:
+        raise SearchPausedError
+
+
+def _has_its_age(reader: VerifiedReader, segment: LogSegment) -> bool:
+    try:
+        found = reader.find_in(segment, segment.max_timestamp_offset)
+        if found is None:
+            return False
+        header = parse_header(reader.read_at(segment, found[0], HEADER_BYTES, 0))
+    except CorruptRangeError:
+        return True  # nothing speaks against the index, and other segments must stay searchable
+    return max(header.max_timestamp, NO_TIMESTAMP) == max(segment.max_timestamp, NO_TIMESTAMP)
 
 
 class _Wanted(NamedTuple):
@@ -139,7 +173,8 @@ class _Wanted(NamedTuple):
     record_bytes_max: int
 
 
-def _search_segment(
+def _search_segment(  # noqa: PLR0917 - the last two pass through every function here
+    log: Log,
     segment: LogSegment,
     near_offset: int,
     wanted: _Wanted,
@@ -147,10 +182,18 @@ def _search_segment(
     progress: SearchProgress | None,
 ) -> TimestampOffset | None:
     key = (segment, wanted.timestamp)
-    start = progress[key] if progress and key in progress else segment.offset_index.lookup(near_offset)[1]
+    reader = VerifiedReader(log, may_wait=scan_bytes is None)
+    check_bytes = PIECE_BYTES if scan_bytes is None else scan_bytes
+    start = progress.get(key) if progress else None
     if isinstance(start, TimestampOffset):
         return start
-    file, read_at, reads = segment.leased.file, _reader(segment, scan_bytes), count()
+    if start is None:
+        first = reader.find_in(segment, near_offset, check_bytes)
+        start = segment.size if first is None else first[0]
+    file, reads = segment.leased.file, count()
+
+    def read_at(position: int, size: int) -> Buffer:
+        return reader.read_at(segment, position, size, check_bytes)
 
     def read_header(position: int, size: int) -> Buffer:
         if progress is not None and next(reads) == _READS_PER_STEP:
@@ -223,11 +266,3 @@ def _search_records(header: BatchHeader, section: Buffer, wanted: _Wanted) -> Ti
         return None
     timestamp = header.max_timestamp if has_append_time else found[0]
     return TimestampOffset(timestamp, header.base_offset + found[1], header.partition_leader_epoch)
-
-
-def _reader(segment: LogSegment, scan_bytes: int | None) -> Callable[[int, int], Buffer]:
-    """Return a read function; with `scan_bytes`, it raises ColdReadError instead of waiting for the disk."""
-    leased = segment.leased
-    if scan_bytes is None:
-        return leased.file.read_at
-    return partial(cold_lookup.try_read_at, leased, segment.size, scan_bytes=scan_bytes)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
+    from barnabas.storage.batch_check import Corruption
     from barnabas.storage.batch_scan import BatchPlace
     from barnabas.storage.segment import LogSegment
 
@@ -44,11 +45,16 @@ class Cut(NamedTuple):
 
 @dataclass(slots=True)
 class LogTrace:
-    """The steps of one `Log.read`. Those that it did not reach keep their defaults."""
+    """The steps of one `Log.read`. Those that it did not reach keep their defaults.
+
+    Attributes:
+        corruption: what ended the slice early (F48).
+    """
 
     lookups: list[SegmentLookup] = field(default_factory=list)
     is_remote: bool = False
     cut: Cut | None = None
+    corruption: Corruption | None = None
 
     def look_in(self, segment: LogSegment) -> SegmentLookup:
         self.lookups.append(SegmentLookup(segment))

@@ -59,6 +59,7 @@ class _SegmentCheck:
         self._batches = iter(self.survey)
         self._indexes: IndexCheck
         self._index_paths, self._is_sound = segment.index_paths(), True
+        self._aborts_crc = segment.aborts_crc if segment.sealed else None
         self.is_over = False
         self.findings: dict[int, str] = {}
         self.rebuilt: SegmentScan | None = None
@@ -98,7 +99,10 @@ class _SegmentCheck:
             if self.is_over and self._is_sound and not self._indexes.finish(is_closed=self.is_sealed):
                 self.rebuilt = scan_segment(request, lambda _: None)
             if self.is_over and self._is_sound and self.aborts is not None:
-                self.aborted = self.aborts.end_segment(), *stored_aborts(request.disk, aborts)
+                self.aborted = (
+                    self.aborts.end_segment(),
+                    *stored_aborts(request.disk, aborts, self._aborts_crc),
+                )
         except (ApiError, OSError) as error:
             self.is_over = True
             self._found(self.position, f"{request.path} cannot be read after byte {self.position}: {error}")
@@ -134,7 +138,7 @@ class Scrub:
         self._checks: deque[_SegmentCheck] = deque()
         self._rest: Iterator[_SegmentCheck] | None = None  # of the running pass
         self._is_busy = False
-        self._urgent: set[LogSegment] = set()
+        self._urgent: set[LogSegment | Log] = set()
         self.passes = self.checked_bytes = 0
 
     def begin(self) -> None:
@@ -152,17 +156,26 @@ class Scrub:
             self._urgent.add(segment)
             self._checks.appendleft(_SegmentCheck(self._disk, source, segment, None))
 
+    def check_aborts_soon(self, source: Log) -> None:
+        """Verify a whole log first, which rebuilds its transaction indexes; once in each pass."""
+        if source not in self._urgent:
+            self._urgent.add(source)
+            self._checks.extendleft(reversed(list(self._segments_of(source))))
+
     def _all_segments(self) -> Iterator[_SegmentCheck]:
         self._urgent.clear()
         keys = deque(self._logs)
         keys.rotate(self._random_below(len(keys) + 1))
         for key in keys:
-            source, aborts = self._logs.get(key), AbortsCheck()
-            cuts = source and source.durability.cuts
-            for segment in list(source.segments) if source else ():
-                if source and segment.size:
-                    aborts.is_whole &= source.durability.cuts == cuts
-                    yield _SegmentCheck(self._disk, source, segment, aborts)
+            if source := self._logs.get(key):
+                yield from self._segments_of(source)
+
+    def _segments_of(self, source: Log) -> Iterator[_SegmentCheck]:
+        aborts, cuts = AbortsCheck(), source.durability.cuts
+        for segment in list(source.segments):
+            if segment.size:
+                aborts.is_whole &= source.durability.cuts == cuts
+                yield _SegmentCheck(self._disk, source, segment, aborts)
 
     def step(self, budget: int) -> None:
         """Verify about `budget` bytes on the worker thread, unless the last step is still running."""

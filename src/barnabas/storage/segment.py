@@ -8,26 +8,28 @@ find its batch. A slice leases the file, so a response in flight survives whatev
 """
 
 from array import array
-from bisect import bisect_left
-from collections.abc import Callable, Iterable, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
+from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.storage import batch_scan, cold_lookup
+from barnabas.storage import batch_scan
+from barnabas.storage.batch_check import Place
+from barnabas.storage.indexes import cold_indexes
 from barnabas.storage.indexes.index_pages import BY_OFFSET, BY_POSITION, IndexPages, ReadAt, has_pages
 from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex, last_entry_fits
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
 from barnabas.storage.read_trace import SegmentLookup
-from barnabas.storage.segment_cache import SegmentCache
+from barnabas.storage.segment_cache import CheckCounts, SegmentCache
 from barnabas.storage.segment_files import rename_to_deleted, sync_files
-from barnabas.storage.slice_check import require_sound
-from barnabas.storage.verifier import NO_LIMIT
-from barnabas.system.disk import Buffer, Disk, DiskFile, open_descriptor
-from barnabas.system.region import FileSlice, LeasedFile
-from barnabas.system.unchecked import UncheckedBytes
+from barnabas.storage.verifier import is_sound
+from barnabas.system.disk import Buffer, Disk, open_descriptor
+from barnabas.system.region import LeasedFile
+from barnabas.system.verified_bytes import Span, VerifiedBytes
 
 LOG_SUFFIX = ".log"
 INDEX_SUFFIX = ".index"
@@ -59,7 +61,9 @@ class LogSegment:
         first_timestamp: the first batch's max timestamp, from which segment.ms counts. None until read.
         index_grew: entries may have been added since the indexes were last found to have room.
         indexes_rebuilt: they were rebuilt from the batches, so a failed lookup is not their fault.
-        unchecked: the bytes that a fetch must verify (F48). Closing the file does not change them.
+        verified: the bytes that may be served (F48). Closing the file does not change them.
+        aborts_crc: what the file of the transaction index must have when it is loaded; None if unknown.
+        is_age_confirmed: `max_timestamp` comes from the batches, or a verified batch has confirmed it.
     """
 
     __slots__ = (
@@ -76,6 +80,7 @@ class LogSegment:
         "_recent_positions",
         "_time_index",
         "_transaction_index",
+        "aborts_crc",
         "base_offset",
         "bytes_since_index_entry",
         "created_ms",
@@ -84,10 +89,11 @@ class LogSegment:
         "index_grew",
         "index_interval_bytes",
         "indexes_rebuilt",
+        "is_age_confirmed",
         "jitter_ms",
         "sealed",
         "size",
-        "unchecked",
+        "verified",
     )
 
     def __init__(
@@ -95,6 +101,7 @@ class LogSegment:
         *,
         disk: Disk,
         cache: SegmentCache,
+        clock: Clock,
         directory: str,
         base_offset: int,
         created_ms: int,
@@ -106,7 +113,9 @@ class LogSegment:
         self.directory = directory
         self.base_offset = base_offset
         self.size = 0
-        self.unchecked = UncheckedBytes()
+        self.verified = VerifiedBytes(clock)
+        self.aborts_crc: int | None = None
+        self.is_age_confirmed = False
         self.created_ms = created_ms
         self.index_interval_bytes = index_interval_bytes
         self.jitter_ms = jitter_ms
@@ -173,7 +182,7 @@ class LogSegment:
             self.abandon()  # or the rename would try to reopen a suspended file
         self._disk.rename(copy_path, path)
         self.abandon()
-        self.distrust()
+        self.verified.forget()
         for index in (self._offset_index, self._time_index, self._transaction_index):
             if index is not None:
                 index.mark_unwritten()  # its file may be removed too
@@ -208,7 +217,8 @@ class LogSegment:
     @property
     def transaction_index(self) -> TransactionIndex:
         if self._transaction_index is None:
-            self._transaction_index = TransactionIndex.load(self._disk, self.path(TRANSACTION_INDEX_SUFFIX))
+            path = self.path(TRANSACTION_INDEX_SUFFIX)
+            self._transaction_index = TransactionIndex.load(self._disk, path, self.aborts_crc)
         return self._transaction_index
 
     @property
@@ -224,6 +234,16 @@ class LogSegment:
     @property
     def held_index_bytes(self) -> int:
         return sum(one.size for one in (self._offset_index, self._time_index, self._pages) if one is not None)
+
+    @property
+    def check_counts(self) -> CheckCounts:
+        return self._cache.check_counts
+
+    def loaded_index_at(self, position: int) -> OffsetIndex | None:
+        """Return what `index_at_position` would, if it is in memory."""
+        if self._offset_index is None and self._pages is not None:
+            return self._pages.get(BY_POSITION, position)
+        return self._offset_index
 
     def index_at_offset(self, offset: int, may_wait: bool = True) -> OffsetIndex:
         """Return the offset index, or the page of it for `offset`. Raises ColdReadError as `find`."""
@@ -253,14 +273,15 @@ class LogSegment:
             return None
         try:
             file_bytes = leased.file.size()
-            read_at = leased.file.read_at if may_wait else partial(cold_lookup.try_read_index, leased)
+            read_at = leased.file.read_at if may_wait else partial(cold_indexes.try_read_index, leased)
             if not has_pages(file_bytes):
                 return None
             if self._pages is None:
                 last = OffsetIndex.decode(
                     bytes(read_at(file_bytes - ENTRY_BYTES, ENTRY_BYTES)), self.base_offset
                 )
-                if not last or not last_entry_fits(last, self.leased.file, self.size, self._reader(may_wait)):
+                read_header = None if may_wait else partial(cold_indexes.try_read_header, self.leased)
+                if not last or not last_entry_fits(last, self.leased.file, self.size, read_header):
                     return None
                 self._pages = IndexPages(self.base_offset)
             page = self._pages.read(read_at, file_bytes, field, value)
@@ -268,12 +289,6 @@ class LogSegment:
             leased.release()
         self._cache.loaded(self)
         return page
-
-    def _reader(self, may_wait: bool) -> ReadAt:
-        leased = self.leased
-        if may_wait:
-            return partial(cold_lookup.read_at, leased)
-        return partial(cold_lookup.try_read_at, leased, self.size)
 
     def _load_indexes(self) -> None:
         """Load the offset and time indexes, or rebuild them if they are missing or inconsistent."""
@@ -327,6 +342,7 @@ class LogSegment:
         self._start_indexes()
         self._transaction_index = TransactionIndex()
         self._transaction_index.clear()
+        self.is_age_confirmed = True
 
     def adopt_indexes(
         self, offset_index: OffsetIndex, time_index: TimeIndex, max_timestamp: int, max_timestamp_offset: int
@@ -334,7 +350,7 @@ class LogSegment:
         """Use indexes that were built from all batches, and write them without syncing."""
         self._offset_index, self._time_index = offset_index, time_index
         self._max_timestamp, self._max_timestamp_offset = max_timestamp, max_timestamp_offset
-        self.first_timestamp = None
+        self.first_timestamp, self.is_age_confirmed = None, True
         self.finish_indexes()
 
     def adopt_aborts(self, entries: Iterable[AbortedTransaction]) -> None:
@@ -371,11 +387,7 @@ class LogSegment:
         self._cache.closed(self)
         self.close_file()
         self.directory = directory
-        self.distrust()
-
-    def distrust(self) -> None:
-        """Have fetches verify all batches so far, because the file is from an earlier run or is a copy."""
-        self.unchecked.add(0, self.size)
+        self.verified.forget()
 
     def _forget_recent(self) -> None:
         self._recent_floor = _NOTHING_RECENT  # the last offset before the cached batches
@@ -486,17 +498,36 @@ class LogSegment:
 
     # Finding -----------------------------------------------------------------------------------
 
+    def is_recent(self, offset: int) -> bool:
+        """Whether `find` needs only the cached positions for an offset."""
+        return offset > self._recent_floor
+
+    def recent_place(self, wanted: Place) -> Place | None:
+        """Return the position of the recent batch with an offset or position, and the offset that is due."""
+        offsets, positions = self._recent_offsets, self._recent_positions
+        at = min(bisect_left(offsets, wanted.offset), bisect_right(positions, wanted.position) - 1)
+        if at < 0 or wanted.offset <= self._recent_floor:
+            return None
+        return Place((offsets[at - 1] if at else self._recent_floor) + 1, positions[at])
+
     def find(
-        self, offset: int, may_wait: bool = True, lookup: SegmentLookup | None = None
+        self,
+        offset: int,
+        may_wait: bool = True,
+        lookup: SegmentLookup | None = None,
+        within: tuple[Span, ReadAt] | None = None,
     ) -> tuple[int, int] | None:
         """Return (position, size) of the first batch whose last offset is at least `offset`, or None (F19).
 
+        This believes the headers that it reads. To serve a request, use `VerifiedReader`.
+
         Args:
             lookup: gets the steps of the search, for `explain fetch`.
+            within: the verified span that has the offset, and how to read it. No other header is read then.
 
         Raises:
             ApiError: CORRUPT_MESSAGE.
-            ColdReadError: the lookup would wait for the disk and `may_wait` is false (F44).
+            ColdReadError: the index is not in memory and `may_wait` is false (F44).
         """
         if offset > self._recent_floor:
             recent = self._recent_offsets
@@ -508,62 +539,56 @@ class LogSegment:
             return position, (positions[at + 1] if at + 1 < len(recent) else self.size) - position
         entry = self.index_at_offset(offset, may_wait).lookup(offset)
         try:
-            found = self._scan(entry, offset, may_wait, lookup)
+            found = self._scan(entry, offset, lookup, within)
         except ApiError:
             if entry[1] == 0 or self.indexes_rebuilt:
                 raise
             self.rebuild_indexes()
-            found = self._scan(self.offset_index.lookup(offset), offset, True, lookup)
+            found = self._scan(self.offset_index.lookup(offset), offset, lookup, within)
         return None if found is None else (found.position, found.size)
 
     def _scan(
-        self, entry: tuple[int, int], offset: int, may_wait: bool, lookup: SegmentLookup | None
+        self,
+        entry: tuple[int, int],
+        offset: int,
+        lookup: SegmentLookup | None,
+        within: tuple[Span, ReadAt] | None,
     ) -> batch_scan.BatchPlace | None:
         """Read batch headers from an index entry on, until one reaches `offset`."""
-        start, file = entry[1], self.leased.file
-        scanned: list[batch_scan.BatchPlace] | None = None
+        file = self.leased.file
+        start, end, read_at = entry[1], self.size, None
+        if within is not None:
+            span, read_at = within
+            start, end = max(start, span.start), min(end, span.end)
+        scanned: list[batch_scan.BatchPlace] = []
         if lookup:
-            scanned = []
             lookup.index_entry, lookup.scanned = entry, scanned
-        found = batch_scan.find_offset(
-            file, start, self.size, offset, self._reader(may_wait), scanned=scanned
-        )
-        if start and self._leads_past(start, offset, found):
+        found = batch_scan.find_offset(file, start, end, offset, read_at, scanned=scanned)
+        if start and start == entry[1] and not self._fits(entry, offset, scanned):
             raise batch_scan.corrupt(file, start, f"the index leads past offset {offset}")
         return found
 
-    def _leads_past(self, start: int, offset: int, found: batch_scan.BatchPlace | None) -> bool:
-        """Whether the index entry at position `start` is wrong, so that a scan from it may skip `offset`."""
-        if found is None:
-            return start + HEADER_BYTES > self.size
-        return found.position == start and found.base_offset > offset
+    def _fits(self, entry: tuple[int, int], offset: int, scanned: list[batch_scan.BatchPlace]) -> bool:
+        """Whether an index entry points to a batch from which a scan cannot skip `offset`."""
+        if not scanned or scanned[0].base_offset > offset:
+            return False
+        # Before version 4, Apache Kafka gave several batches one entry.
+        return scanned[0].last_offset == entry[0] or is_sound(self.leased.file.read_at, entry[1], self.size)
 
     def require_indexes(self) -> None:
         """Raise ColdReadError when loading the offset and time index would wait for the disk (F44)."""
         if self._offset_index is None:
-            cold_lookup.require_indexes(
+            cold_indexes.require_indexes(
                 self._disk, self.path(INDEX_SUFFIX), self.path(TIME_INDEX_SUFFIX), self.leased, self.size
             )
 
     def require_transaction_index(self) -> None:
         """Raise ColdReadError when loading the transaction index would wait for the disk (F44)."""
         if self._transaction_index is None:
-            cold_lookup.require_files(self._disk, (self.path(TRANSACTION_INDEX_SUFFIX),))
+            cold_indexes.require_files(self._disk, (self.path(TRANSACTION_INDEX_SUFFIX),))
 
     def base_offset_at(self, position: int) -> int:
         return int.from_bytes(self.leased.file.read_at(position, 8), "big")
-
-    def slice(self, position: int, length: int) -> FileSlice:
-        """Return a file slice of `length` bytes from `position`; the caller releases it."""
-        return FileSlice(self.leased, position, length)
-
-    def recheck(self, file: DiskFile, position: int, length: int) -> Callable[[], None]:
-        """See `BatchFile`. No lookup has read the header of a recent batch, but its offsets are known."""
-        offsets, at = range(self.base_offset, NO_LIMIT), bisect_left(self._recent_positions, position)
-        if position in self._recent_positions[at : at + 1]:
-            before = self._recent_offsets[at - 1] if at else self._recent_floor
-            offsets = range(before + 1, self._recent_offsets[-1] + 1)
-        return partial(require_sound, file, self.size, position, length, offsets)
 
     # Indexes on disk, flushing, closing ----------------------------------------------------------
 
@@ -595,6 +620,7 @@ class LogSegment:
             if index is not None and (index.unwritten or even_if_empty):
                 index.write(self._disk, self.path(suffix))
         if self._transaction_index is not None and self._transaction_index.unwritten:
+            self.aborts_crc = None
             self._transaction_index.write(self._disk, self.path(TRANSACTION_INDEX_SUFFIX))
 
     def sync_indexes(self) -> None:
@@ -604,7 +630,7 @@ class LogSegment:
         """Truncate the log file at `position`, where the batch of `offset` starts, and the indexes too."""
         indexes = self.offset_index, self.time_index, self.transaction_index
         self.leased.file.truncate(position)
-        self.unchecked.remove(position, self.size)
+        self.verified.forget()
         self.size = position
         for index in indexes:
             index.truncate_to(offset)

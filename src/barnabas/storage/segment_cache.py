@@ -2,6 +2,7 @@
 
 from collections import OrderedDict, deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -9,6 +10,23 @@ if TYPE_CHECKING:
 
 _NEWEST_FILES = 32
 _OLDEST_CLOSED_EVERY = 8
+
+
+@dataclass(slots=True, kw_only=True)
+class CheckCounts:
+    """What the checks before reads have found, in all segments (F48).
+
+    Attributes:
+        checked_bytes: a batch counts each time it passes a check.
+        on_helper_bytes: the part checked on worker threads.
+        damaged: new findings.
+        refused: partitions that a Fetch could not read because of a corrupt batch.
+    """
+
+    checked_bytes: int = 0
+    on_helper_bytes: int = 0
+    damaged: int = 0
+    refused: int = 0
 
 
 class SegmentCache:
@@ -29,6 +47,7 @@ class SegmentCache:
         "_misses",
         "_newest",
         "_open",
+        "check_counts",
         "used",
     )
 
@@ -40,6 +59,7 @@ class SegmentCache:
         self._open: OrderedDict[LogSegment, None] = OrderedDict()
         self._newest: deque[LogSegment] = deque(maxlen=_NEWEST_FILES)
         self._misses = 0
+        self.check_counts = CheckCounts()
         self.used: Callable[[LogSegment], None] = self._open.move_to_end
 
     def opened(self, segment: LogSegment) -> None:

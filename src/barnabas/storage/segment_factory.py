@@ -51,7 +51,6 @@ class SegmentFactory:
         """Return the segment for an existing file, which is opened on first use."""
         segment = self._make(base_offset, config)
         segment.size = self.disk.size(segment.path(LOG_SUFFIX))
-        segment.distrust()
         return segment
 
     def new(self, base_offset: int, config: LogConfig) -> LogSegment:
@@ -76,6 +75,7 @@ class SegmentFactory:
         return LogSegment(
             disk=self.disk,
             cache=self._cache,
+            clock=self.clock,
             directory=self.path,
             base_offset=base_offset,
             created_ms=self.clock.wall_ms(),

@@ -4,7 +4,7 @@ Compaction leaves complete, synced `.cleaned` files. They replace the old segmen
 lowest offsets first, as in Kafka (ADR 14). `swap_files.py` recovers from a crash at any point:
 
 1. `step` renames the new files to `.swap`. While any is still `.cleaned`, recovery discards them all.
-2. `run` syncs the directory, on any thread. From here on, recovery completes the swap.
+2. `run` syncs the directory, on any thread. From here on, recovery can complete the swap.
 3. The next `step` renames the old files to `.deleted`, then the new ones to their final names. The `.log`
    file goes first, because a `.log.swap` file makes recovery delete the old segments. File systems order the
    changes within a directory, so the final names never coexist with the old segments.

@@ -2,22 +2,28 @@
 
 A compacted segment is written as `.cleaned`, renamed to `.swap` once synced, and gets its final name after
 the old segments are gone. So `.cleaned` files are incomplete, and so are `.swap` files at or above the first
-of them. `pending_swaps` only reads, so that `doctor` can examine a log as startup will find it.
+of them.
+
+A `.swap` file may be corrupt too, and its offsets say which segments to remove. So it is verified first, and
+the compaction is rolled back if the old segments are all there and sound: that can destroy nothing.
+`pending_swaps` only reads, so that `doctor` can examine a log as startup will find it.
 """
 
 import errno
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any, cast
 
-from barnabas.base.errors import ApiError
-from barnabas.storage.batch_scan import read_heads
+from barnabas.base.errors import DecodeError
+from barnabas.protocol.record_batch import parse_header, parse_records
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.producer_state import snapshots
-from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES
+from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.segment_files import DELETED_SUFFIX
+from barnabas.storage.verifier import NO_LIMIT, Verifier
 from barnabas.system.disk import TEMPORARY_SUFFIX, Disk, DiskFile
 
 CLEANED_SUFFIX = ".cleaned"
@@ -53,7 +59,7 @@ class PendingSwaps:
         incomplete: those of a compaction that is rolled back.
         replaced: those of the old segments in the offset range of a complete `.swap` file.
         renamed: the names of the complete `.swap` files, by their final name.
-        corrupt: a `.swap` segment whose range cannot be read, and the error. Nothing may be changed then.
+        corrupt: a corrupt `.swap` segment that cannot be rolled back, and why. Nothing may be changed then.
     """
 
     path: str = ""
@@ -80,7 +86,7 @@ class PendingSwaps:
             disk.unlink(f"{self.path}/{name}")
         for final, name in self.renamed.items():
             disk.rename(f"{self.path}/{name}", f"{self.path}/{final}")
-        if self.renamed:
+        if self.renamed or any(name.endswith(SWAP_SUFFIX) for name in self.incomplete):
             disk.sync_dir(self.path)
 
 
@@ -107,31 +113,89 @@ def pending_swaps(disk: Disk, path: str, names: Sequence[str]) -> PendingSwaps:
                 incomplete.append(name)
             else:
                 renamed[name.removesuffix(SWAP_SUFFIX)] = name
-    replaced: set[str] = set()
-    for name in renamed.values():
-        if name.endswith(LOG_SUFFIX + SWAP_SUFFIX):
-            try:
-                replaced.update(_replaced_by(disk, path, name, names))
-            except ApiError as error:
-                return PendingSwaps(path=path, corrupt=(name, error.message or ""))
-    return PendingSwaps(
-        path=path, deleted=deleted, incomplete=incomplete, replaced=sorted(replaced), renamed=renamed
-    )
-
-
-def _replaced_by(disk: Disk, path: str, swap_name: str, names: Sequence[str]) -> list[str]:
-    """Return the files of the old segments in the offset range of a complete `.swap` file."""
-    base = end = int(swap_name[:OFFSET_DIGITS])
-    with closing(disk.open_readonly(f"{path}/{swap_name}")) as file:
-        for head in read_heads(file, 0, file.size()):
-            end = head.last_offset + 1
-    return [
+    bases = [int(name[:OFFSET_DIGITS]) for name in names if _is_log(name)]
+    swaps = [_read_swap(disk, path, name, bases) for final, name in renamed.items() if _is_log(final)]
+    replaced = {base for swap in swaps for base in swap.replaced}
+    corrupt = next((swap for swap in swaps if swap.flaw), None)
+    # The old segments go in offset order, so they are all there as long as the first one is.
+    has_old = bool(swaps) and min(swap.base_offset for swap in swaps) in bases
+    if has_old and (corrupt or all(_is_sound(disk, path, base, bases) for base in replaced)):
+        return PendingSwaps(path=path, deleted=deleted, incomplete=[*_logs_last(renamed), *incomplete])
+    if corrupt is not None:
+        return PendingSwaps(path=path, corrupt=(corrupt.name, f"{path}/{corrupt.name} has {corrupt.flaw}"))
+    old = [
         name
-        for name in names
+        for name in sorted(names)
         if name[OFFSET_DIGITS:] in SEGMENT_SUFFIXES
         and is_offset(name[:OFFSET_DIGITS])
-        and base <= int(name[:OFFSET_DIGITS]) < max(end, base + 1)
+        and any(swap.base_offset <= int(name[:OFFSET_DIGITS]) < swap.end_offset for swap in swaps)
     ]
+    return PendingSwaps(path=path, deleted=deleted, incomplete=incomplete, replaced=old, renamed=renamed)
+
+
+def _is_log(name: str) -> bool:
+    return name.endswith(LOG_SUFFIX) and is_offset(name.removesuffix(LOG_SUFFIX))
+
+
+def _logs_last(renamed: Mapping[str, str]) -> list[str]:
+    """Order `.swap` files for their removal. Indexes without their log file would be taken for finished."""
+    return [renamed[final] for final in sorted(renamed, key=_is_log)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Swap:
+    """A verified `.swap` segment, and the base offsets of the old segments in its offset range."""
+
+    name: str
+    base_offset: int
+    end_offset: int
+    replaced: Sequence[int]
+    flaw: str | None
+
+
+def _read_swap(disk: Disk, path: str, name: str, bases: Sequence[int]) -> _Swap:
+    base_offset, last = int(name[:OFFSET_DIGITS]), b""
+    with closing(disk.open_readonly(f"{path}/{name}")) as file:
+        verifier = Verifier(file.read_at, file.size(), next_offset=base_offset)
+        for _, _, batch in verifier.batches():
+            if verifier.position == verifier.size:
+                last = bytes(batch)
+    end = max(verifier.next_offset, base_offset + 1)
+    replaced = sorted(base for base in bases if base_offset <= base < end)
+    flaw = verifier.flaw and f"{verifier.flaw.what} at byte {verifier.position}"
+    # No neighbour vouches for the offset of the last batch, and that decides which segments go.
+    if last and replaced and replaced[-1] > base_offset and _is_foreign(disk, path, replaced[-1], last):
+        flaw = f"a last batch that is not from the segment of its offset {parse_header(last).base_offset}"
+    return _Swap(name=name, base_offset=base_offset, end_offset=end, replaced=replaced, flaw=flaw)
+
+
+def _is_foreign(disk: Disk, path: str, base_offset: int, compacted: bytes) -> bool:
+    """Whether an old segment proves that compaction has not made this batch from one of its own."""
+    new = parse_header(compacted)
+    with closing(disk.open_readonly(file_stem(path, base_offset) + LOG_SUFFIX)) as file:
+        verifier = Verifier(file.read_at, file.size(), next_offset=base_offset)
+        source = next(
+            (bytes(one) for *_, one in verifier.batches() if verifier.next_offset > new.base_offset), b""
+        )
+    if not source:
+        return verifier.flaw is None
+    old = parse_header(source)
+    identity = attrgetter("base_offset", "last_offset_delta", "producer_id", "base_sequence")
+    if identity(old) != identity(new):
+        return True
+    with suppress(DecodeError):
+        content = attrgetter("offset", "timestamp", "key", "value")
+        kept = set(map(content, parse_records(compacted, 0, new)))
+        return not kept.issubset(map(content, parse_records(source, 0, old)))
+    return False
+
+
+def _is_sound(disk: Disk, path: str, base_offset: int, bases: Sequence[int]) -> bool:
+    limit = min((base for base in bases if base > base_offset), default=NO_LIMIT)
+    with closing(disk.open_readonly(file_stem(path, base_offset) + LOG_SUFFIX)) as file:
+        verifier = Verifier(file.read_at, file.size(), next_offset=base_offset, limit=limit)
+        verifier.pass_over(file, verifier.size)
+    return verifier.flaw is None
 
 
 class _Preview:

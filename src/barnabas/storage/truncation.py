@@ -18,6 +18,7 @@ from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.replay import rebuild_producers, replay_in_steps
 from barnabas.storage.segment import LogSegment
+from barnabas.storage.verified_reader import CorruptRangeError, VerifiedReader
 from barnabas.system.disk import TEMPORARY_SUFFIX, FileReplacements
 from barnabas.timing.steps import Steps, in_thread
 
@@ -95,8 +96,13 @@ class LogTruncation:
     def _truncate(self, last: LogSegment, offset: int, prepared: ProducerStates | None) -> None:
         log = self._log
         log.watch.notify()
-        found = last.find(offset)
-        end = offset if found is None else min(offset, last.base_offset_at(found[0]))
+        try:
+            found = VerifiedReader(log).find_in(last, offset)
+            end = offset if found is None else min(offset, last.base_offset_at(found[0]))
+        except CorruptRangeError as error:
+            if error.corruption.offset != offset:
+                raise
+            found, end = (error.corruption.position, 0), offset  # the corrupt batch is the first to go
         log.durability.lower(end)
         log.durability.names_unsynced = log.durability.is_cut_unsynced = True
         if later := log.segments.at_or_above(last.base_offset + 1):

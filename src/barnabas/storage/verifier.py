@@ -161,10 +161,18 @@ class Verifier:
 
         The C extension takes the batches about which there is no doubt, at the speed of a copy.
         """
-        if extension is not None and not self.epochs and (held := open_descriptor(file)):
+        while extension is not None and (held := open_descriptor(file)):
+            epoch, epoch_end = epoch_at(self.epochs, self.next_offset)
             self.position, self.next_offset = extension.pass_sound_batches(
-                held.fd, self.position, min(end, self.size), self.next_offset, self.limit
+                held.fd,
+                self.position,
+                min(end, self.size),
+                self.next_offset,
+                min(self.limit, epoch_end),
+                epoch,
             )
+            if self.next_offset != epoch_end:
+                break
         deque(self.batches(end), maxlen=0)
         if self.flaw is None and self.position < end:
             next(self.batches(), None)
@@ -229,6 +237,23 @@ def epoch_at(epochs: Sequence[EpochEntry], offset: int) -> tuple[int, int]:
             return found, entry.start_offset
         found = entry.epoch
     return found, NO_LIMIT
+
+
+def is_cache_wrong(
+    epochs: Sequence[EpochEntry], offset: int, wrong: int, near: tuple[int | None, int | None]
+) -> bool:
+    """Whether the epoch cache may be what is wrong about the batch at `offset`, whose epoch is `wrong`.
+
+    Args:
+        near: the epochs of the batches before and after it, where they are known.
+    """
+    right = epoch_at(epochs, offset)[0]
+
+    def is_in_order(epoch: int) -> bool:
+        return (near[0] is None or near[0] <= epoch) and (near[1] is None or epoch <= near[1])
+
+    is_possible = wrong in near or (is_in_order(wrong) and wrong in dict(epochs))
+    return is_possible or (right not in near and is_in_order(wrong)) or not is_in_order(right)
 
 
 def one_bit(value: int) -> bool:

@@ -6,6 +6,8 @@ page, and a miss starts loading that page, so repeating it proves nothing. A ran
 when cachestat counts all of it and its last byte, which the disk delivers last, can be read. Without
 cachestat (before Linux 6.5, or in a sandbox), one byte in every STRETCH_BYTES is probed.
 
+overlayfs supports neither call: it refuses the flag, and cachestat counts none of its pages.
+
 Loading uses sendfile to /dev/null, which waits for the pages like a read but copies nothing, at a twentieth
 of the CPU time. posix_fadvise(WILLNEED) was rejected: it does not wait, and it fills the cache with single
 pages, which cost ten times more to fill and count than the large ones from the kernel's read-ahead.
@@ -75,6 +77,8 @@ class PageCache:
         if call(_CACHESTAT_CALL, fd, self._range_address, self._result_address, 0):
             self._call = None
             return _holds_stretches(fd, position, length)
+        if not self._result[0]:
+            return _refuses_probes(fd)
         return bool(self._result[0] * PAGE_BYTES >= span) and _can_read(fd, position + length - 1)
 
     def _load(self) -> None:
@@ -134,6 +138,11 @@ def _read_through(fd: int, position: int, length: int) -> int:
 def _holds_stretches(fd: int, position: int, length: int) -> bool:
     last = position + length - 1
     return all(_can_read(fd, at) for at in range(position, last, STRETCH_BYTES)) and _can_read(fd, last)
+
+
+def _refuses_probes(fd: int) -> bool:
+    """Whether the file system refuses RWF_NOWAIT. Any other reads nothing, so far past the file's end."""
+    return bool(features.RWF_NOWAIT) and _can_read(fd, 2**62)
 
 
 def _can_read(fd: int, position: int) -> bool:

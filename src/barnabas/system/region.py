@@ -3,6 +3,9 @@
 This module is below both `net` and `storage`, so that neither imports the other. A slice leases its file.
 Retention, truncation, deletion and close may release the owner's lease at any time, and the descriptor stays
 open until the last response that needs it is sent or dropped (F22).
+
+A slice of batches gives out only bytes that are verified, and a read that misses the page cache ends the
+trust in all of that file's bytes (F48).
 """
 
 import errno
@@ -10,23 +13,27 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from barnabas.system.disk import Buffer, DiskFile, OsFile
-from barnabas.system.unchecked import UncheckedBytes
+from barnabas.system.file_load import ColdReadError, FileLoad
+from barnabas.system.verified_bytes import Span, VerifiedBytes
 
 GUARD_PIECE_BYTES: Final = 64 * 1024
 """The bytes that each checksum of a `SliceGuard` covers."""
 
 
-_NOTHING_UNCHECKED: Final = UncheckedBytes()
-
-
 class BatchFile(Protocol):
-    """The owner of a file of record batches, which are verified when they come from the disk (F48)."""
+    """The owner of a file of record batches."""
 
-    size: int
-    unchecked: UncheckedBytes
+    verified: VerifiedBytes
 
-    def recheck(self, file: DiskFile, position: int, length: int) -> Callable[[], None]:
-        """Return work for any thread that raises OSError unless the batches of a slice are sound."""
+
+class BatchSource(Protocol):
+    """Creates the loads that verify the batches of its slices (F48)."""
+
+    def load_slice(self, records: FileSlice, offset: int, length: int) -> FileLoad:
+        """Return the load for `length` bytes from `offset` in a slice. It fails unless they are sound."""
+
+    def load_ahead(self, records: FileSlice, span: Span, length: int) -> FileLoad | None:
+        """Return the load for about `length` bytes after the trusted span of a slice, if there are any."""
 
 
 class LeasedFile:
@@ -35,15 +42,15 @@ class LeasedFile:
     Attributes:
         is_plain: it is an OsFile, so the C extension may use the file's descriptor instead of its methods.
         batches: None for a file without record batches, and once the file is closed.
-        unchecked: what must be verified before it is sent.
+        verified: the bytes that may be served; None for a file without record batches.
     """
 
-    __slots__ = ("_holders", "batches", "file", "is_plain", "unchecked")
+    __slots__ = ("_holders", "batches", "file", "is_plain", "verified")
 
     def __init__(self, file: DiskFile, batches: BatchFile | None = None) -> None:
         self.file = file
         self.batches = batches
-        self.unchecked = _NOTHING_UNCHECKED if batches is None else batches.unchecked
+        self.verified = None if batches is None else batches.verified
         self.is_plain = type(file) is OsFile
         self._holders = 1  # the owner
 
@@ -59,10 +66,27 @@ class LeasedFile:
             self.batches = None  # it may refer to this object
             self.file.close()
 
-    def note_load(self, position: int) -> None:
-        """Call on the event loop when a read misses the page cache. Even a nonblocking one starts a load."""
-        if self.batches is not None:
-            self.unchecked.add_load(self.file, position, self.batches.size)
+    def is_cached(self, position: int, length: int) -> bool:
+        """Do `DiskFile.is_cached`. A miss ends the trust in the file's bytes, as for the next two methods."""
+        return self.file.is_cached(position, length) or self.missed()
+
+    def try_read_at(self, position: int, length: int) -> Buffer | None:
+        content = self.file.try_read_at(position, length)
+        if content is None:
+            self.missed()
+        return content
+
+    def try_read_into(self, position: int, buffer: memoryview) -> int | None:
+        count = self.file.try_read_into(position, buffer)
+        if count is None:
+            self.missed()
+        return count
+
+    def missed(self) -> bool:
+        """Note a miss of the page cache, and return False. Any thread may call it."""
+        if self.verified is not None:
+            self.verified.forget()
+        return False
 
     @property
     def holders(self) -> int:
@@ -100,18 +124,22 @@ class FileSlice:
     decides not to send it.
 
     Attributes:
-        guard: the checksums that reads must match; None if the slice was not verified.
+        guard: the checksums that reads must match, if the slice has a check of its own.
+        source: verifies its batches; None for a file without any.
         leased: the file, for callers that need a lease beyond the slice's lifetime.
     """
 
-    __slots__ = ("_released", "guard", "leased", "length", "position")
+    __slots__ = ("_released", "guard", "leased", "length", "position", "source")
 
-    def __init__(self, leased: LeasedFile, position: int, length: int) -> None:
+    def __init__(
+        self, leased: LeasedFile, position: int, length: int, source: BatchSource | None = None
+    ) -> None:
         leased.acquire()
         self.leased = leased
         self._released = False
         self.position = position
         self.length = length
+        self.source = source
         self.guard: SliceGuard | None = None
 
     def __len__(self) -> int:
@@ -122,32 +150,53 @@ class FileSlice:
         """The file's path when it was opened; it may have been renamed or unlinked since."""
         return self.leased.file.path
 
-    @property
-    def is_unchecked(self) -> bool:
-        """Whether it has bytes from the disk that are not verified, and no guard that would notice."""
-        unchecked = self.leased.unchecked
-        return unchecked.overlaps(self.position, self.length) and self.guard is None
+    def is_verified(self, offset: int, length: int) -> bool:
+        """Whether a range of the slice may be served, as long as it is in the page cache."""
+        verified = self.leased.verified
+        return verified is None or self.guard is not None or verified.covers(self.position + offset, length)
+
+    def is_ready(self, offset: int, length: int) -> bool:
+        """Whether a range of the slice is verified and in the page cache. Raises OSError."""
+        return self.is_verified(offset, length) and self.leased.is_cached(self.position + offset, length)
+
+    def load(self, offset: int, length: int) -> FileLoad:
+        """Return the work that makes a range of the slice ready. Call it on the event loop."""
+        if self.leased.verified is None or self.guard is not None:
+            return FileLoad(self.leased, self.position + offset, length)
+        assert self.source is not None, f"nobody verifies {self.path}"
+        return self.source.load_slice(self, offset, length)
 
     def fileno(self) -> int:
         return self.leased.file.fileno()
 
-    def read(self) -> bytes:
-        """Return the bytes; fewer than `length`, possibly none, if the file has been truncated."""
-        if self.guard is not None:
-            content = bytearray(self.length)
-            return bytes(content[: self.read_into(0, memoryview(content))])
-        return self.leased.file.read_at(self.position, self.length)
+    def read(self, offset: int = 0, length: int | None = None, *, may_wait: bool = True) -> bytes:
+        """Return the bytes, or a range of them; fewer if the file has been truncated. For the event loop.
+
+        Raises:
+            ColdReadError: they are not ready, and `may_wait` is false.
+            OSError: an I/O error, or EBADMSG if they are corrupt.
+        """
+        buffer = memoryview(bytearray(self.length - offset if length is None else length))
+        count = self.try_read_into(offset, buffer)
+        if count is None:
+            load = self.load(offset, min(len(buffer), self.length - offset))
+            if not may_wait:
+                raise ColdReadError(load)
+            load.run_now()
+            count = self.read_loaded_into(offset, buffer)
+        return bytes(buffer[:count])
 
     def try_read_into(self, offset: int, buffer: memoryview) -> int | None:
-        """Fill `buffer` from `offset` in the slice; return the bytes read, or None if not cached (F44)."""
-        wanted = min(len(buffer), self.length - offset)
-        file = self.leased.file
+        """Fill `buffer` from `offset` in the slice; return the bytes read, or None if they are not ready."""
+        wanted, leased = min(len(buffer), self.length - offset), self.leased
         if self.guard is not None:
-            return self._read_guarded(self.guard, offset, buffer[:wanted], file.try_read_into)
-        return file.try_read_into(self.position + offset, buffer[:wanted])
+            return self._read_guarded(self.guard, offset, buffer[:wanted], leased.try_read_into)
+        if not self.is_verified(offset, wanted):
+            return None
+        return leased.try_read_into(self.position + offset, buffer[:wanted])
 
-    def read_into(self, offset: int, buffer: memoryview) -> int:
-        """Fill `buffer` from `offset` within the slice; return the bytes read, 0 past the file's end.
+    def read_loaded_into(self, offset: int, buffer: memoryview) -> int:
+        """Fill `buffer` from a range that `load` has just made ready; return the bytes read.
 
         Raises:
             OSError: an I/O error, or EBADMSG if the bytes have changed since they were verified.

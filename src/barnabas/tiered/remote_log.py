@@ -165,7 +165,7 @@ class RemoteLog:
             raise _api_error(error) from error
         length = min(end - position, max(max_bytes, first_size) if min_one_message else max_bytes)
         if 0 < first_size <= length:
-            data.records = FileSlice(cached.leased, position, length)
+            data.records = FileSlice(cached.leased, position, length, cached)
             self._context.counters.served_bytes += length
             if data.aborted_transactions is not None:
                 collect_aborted(index.aborted, start_offset, chunk.end_offset, data.aborted_transactions)

@@ -20,7 +20,7 @@ from barnabas.fetch.share.in_flight import (
     InFlight,
 )
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 from barnabas.system.region import FileSlice, LeasedFile
 from harness.batches import build_batch
 

@@ -142,7 +142,7 @@ def test_an_internal_error_in_list_offsets_after_a_disk_wait_closes_the_connecti
 
 
 def test_an_internal_error_in_any_retry_after_a_disk_wait_closes_the_connection(broker, monkeypatch):
-    connection, lookups = WaitingConnection(), type(broker.manager.cold_lookups)
+    connection, lookups = WaitingConnection(), type(broker.manager.disk_waits)
     try_later = lookups.try_later
     monkeypatch.setattr(
         lookups, "try_later", lambda self, cold, _, owner: try_later(self, cold, broken, owner)

@@ -37,6 +37,12 @@ class MemoryFile:
         buffer[: len(data)] = data
         return len(data)
 
+    def try_read_into(self, position: int, buffer: memoryview) -> int | None:
+        return self.read_into(position, buffer)
+
+    def is_cached(self, position: int, length: int) -> bool:
+        return True
+
     def close(self) -> None:
         self.is_closed = True
 

@@ -322,8 +322,6 @@ def test_f44_waiting_for_the_disk_does_not_count_as_idle() -> None:
 @pytest.mark.quick(cases=1)
 def test_f44_without_cold_reads_the_event_loop_reads_directly(bench: ColdBench) -> None:
     bench.loop.cold_reads = None
-    bench.file.heat(0, len(CONTENT))
     bench.arrive(REQUEST)
     bench.run()
-    assert bench.answers == [bench.whole_answer]
-    assert bench.file.questions == 0
+    assert (bench.answers, bench.helpers) == ([bench.whole_answer], [])

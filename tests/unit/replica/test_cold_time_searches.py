@@ -9,8 +9,9 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol import messages
 from barnabas.replica import list_offsets
 from barnabas.replica.offset_requests import ListOffsetsParams, ListOffsetsPartition, ListOffsetsResult
-from barnabas.storage.cold_lookup import RANGES_MAX
+from barnabas.storage.indexes.cold_indexes import RANGES_MAX
 from barnabas.storage.offset_lookup import SearchPausedError
+from barnabas.storage.verified_reader import VerifiedReader
 from tests.support.cold_broker import BATCHES, ColdBroker
 from tests.support.replica_setup import TOPIC, TOPIC_ID
 
@@ -35,12 +36,12 @@ def forget_times(broker: ColdBroker) -> None:
     for log in broker.logs.logs.values():
         for segment in log.segments:
             if segment.sealed:
-                segment._max_timestamp = None
+                segment._max_timestamp, segment.is_age_confirmed = None, False
 
 
 def timestamp_of(offset: int, *, warm: ColdBroker) -> int:
     log = warm.partition(0).log
-    segment, position, size = log._find(offset)
+    segment, position, size = VerifiedReader(log).find(offset)
     return int.from_bytes(segment.leased.file.read_at(position, size)[27:35], "big")
 
 

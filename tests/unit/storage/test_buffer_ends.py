@@ -13,11 +13,11 @@ from barnabas.fetch.share.batches import Batches
 from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches
 from barnabas.storage import batch_reader, batch_scan, verifier
+from barnabas.storage.batch_check import CheckRequest, Place, check_batches
 from barnabas.storage.compaction import offset_map
 from barnabas.storage.compaction.segment_pieces import read_pieces
 from barnabas.storage.incoming_batches import take_batches
-from barnabas.storage.slice_check import SliceToCheck, check_slice
-from barnabas.storage.verifier import Verifier
+from barnabas.storage.verifier import NO_LIMIT, Verifier
 from barnabas.system.disk import OsDisk
 from barnabas.system.region import FileSlice, LeasedFile
 from barnabas.tiered import chunks
@@ -162,14 +162,17 @@ def test_an_upload_is_cut_between_batches_and_within_its_limit(file, monkeypatch
         assert (start + chunk.size, chunk.end_offset) == (whole_end(end), last.next_offset), (start, end)
 
 
-def test_a_checked_slice_ends_with_its_last_whole_batch(file):
+@pytest.mark.parametrize("is_guarded", [False, True])
+def test_a_check_ends_with_the_batch_that_its_slice_ends_in(file, is_guarded):
     for number, start, end in slices():
-        wanted = SliceToCheck(
-            position=start, length=end - start, walk_from=0, segment_size=SIZE, base_offset=0,
-            fetch_offset=HEADERS[number].base_offset, offset_limit=END_OFFSET,
+        request = CheckRequest(
+            wanted=Place(HEADERS[number].base_offset, NO_LIMIT), length=end - start, known=Place(0, 0),
+            size=SIZE, limit=END_OFFSET, is_guarded=is_guarded,
         )  # fmt: skip
-        found = check_slice(file, wanted)
-        assert (found.good_end, found.damage) == (whole_end(end), None), (start, end)
+        result = check_batches(file, request)
+        assert result.found == (start, HEADERS[number].size_bytes), (start, end)
+        batch_end = min(position for position in POSITIONS if position >= end)
+        assert (result.spans[-1].end, result.corruptions) == (batch_end, []), (start, end)
 
 
 def test_a_share_fetch_and_a_fetch_with_a_quota_take_the_whole_batches_of_a_slice(file):

@@ -59,6 +59,9 @@ def test_f48_the_extension_passes_sound_batches_of_every_size_by_itself(tmp_path
     content, _, limit = segment(random.Random(1), [*range(1400, 1600), 300_000, 0], has_gaps=False)
     (path := tmp_path / "0.log").write_bytes(content)
     with path.open("rb") as file:
-        if extension is None or extension.pass_sound_batches(file.fileno(), 0, 2000, 0, limit) == (0, 0):
+        if extension is None or extension.pass_sound_batches(file.fileno(), 0, 2000, 0, limit, -1) == (0, 0):
             pytest.skip("needs the C extension, and a CRC instruction that it knows")
-        assert extension.pass_sound_batches(file.fileno(), 0, len(content), 0, limit) == (len(content), limit)
+        assert extension.pass_sound_batches(file.fileno(), 0, len(content), 0, limit, -1) == (
+            len(content),
+            limit,
+        )

@@ -1,12 +1,12 @@
-"""Cold reads (F44): residency checks, worker jobs, read-ahead, and the release of every file."""
+"""Cold reads (F44): worker jobs, and the release of every file."""
 
 from collections.abc import Callable
 from functools import partial
 
 import pytest
 
-from barnabas.base.limits import COLD_STREAM_FILES_MAX
-from barnabas.system.cold_reads import AHEAD_BYTES_MIN, ColdReadError, ColdReads
+from barnabas.system.cold_reads import ColdReads
+from barnabas.system.file_load import ColdReadError, FileLoad
 from barnabas.system.region import LeasedFile
 from barnabas.system.worker import WorkerPool
 from harness.sim.clock import ManualClock
@@ -19,11 +19,9 @@ RANGE_BYTES = 64 * KIB
 class FakeWorkers:
     def __init__(self) -> None:
         self.given: list[tuple[Callable[[], None], Callable[[OSError | None], None]]] = []
-        self.lengths: list[int] = []  # of all submitted ranges
 
     def run(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
         self.given.append((work, done))
-        self.lengths.append(work.__self__.length)  # type: ignore[attr-defined]
 
     def step(self, at: int = 0) -> None:
         work, done = self.given.pop(at)
@@ -42,7 +40,7 @@ class FakeWorkers:
 class ColdFile:
     """A file of `size` bytes that is not in the page cache, and its ColdReads."""
 
-    def __init__(self, size: int = 64 * 1024 * KIB, *, ahead_bytes_max: int = 1024 * KIB) -> None:
+    def __init__(self, size: int = 1024 * KIB) -> None:
         self.clock = ManualClock()
         self.disk = MemoryDisk()
         self.size = size
@@ -50,7 +48,7 @@ class ColdFile:
         self.disk.on_operation = lambda what, _path: self.operations.append(what)
         self.leased = self.cold_file("/log")
         self.helpers = FakeWorkers()
-        self.reads = ColdReads(self.helpers.run, clock=self.clock, threads=4, ahead_bytes_max=ahead_bytes_max)
+        self.reads = ColdReads(self.helpers.run, clock=self.clock, threads=4, ahead_bytes_max=0)
         self.ready: list[OSError | None] = []
 
     def cold_file(self, path: str) -> LeasedFile:
@@ -60,33 +58,22 @@ class ColdFile:
         return LeasedFile(file)
 
     def read(self, position: int, length: int = RANGE_BYTES) -> None:
-        self.reads.read(self.leased, position, length, self.ready.append)
-
-    def read_in_order(self, ranges: int, start: int = 0) -> int:
-        """Read consecutive ranges as a connection does; return how often it had to wait."""
-        waits = 0
-        for number in range(ranges):
-            position = start + number * RANGE_BYTES
-            if not self.reads.is_ready(self.leased, position, RANGE_BYTES):
-                waits += 1
-                self.read(position)
-            self.helpers.finish()
-        return waits
+        self.reads.read(FileLoad(self.leased, position, length), self.ready.append)
 
 
 def test_f44_a_cold_range_is_detected_without_blocking() -> None:
     setting = ColdFile()
-    assert not setting.reads.is_ready(setting.leased, 0, RANGE_BYTES)
+    assert not setting.leased.is_cached(0, RANGE_BYTES)
     assert "read" not in setting.operations
     assert "stall" not in setting.operations
     setting.read(0)
     assert setting.ready == []
-    assert not setting.reads.is_ready(setting.leased, 0, RANGE_BYTES), "nothing moves before a helper does"
+    assert not setting.leased.is_cached(0, RANGE_BYTES), "nothing moves before a helper does"
     setting.helpers.finish()
     assert setting.ready == [None]
-    assert setting.reads.is_ready(setting.leased, 0, RANGE_BYTES)
+    assert setting.leased.is_cached(0, RANGE_BYTES)
     found = setting.reads.statistics()
-    assert (found.hits, found.misses, found.waits, found.waiting) == (1, 2, 1, 0)
+    assert (found.misses, found.waits, found.waiting) == (1, 1, 0)
     assert found.read_bytes == RANGE_BYTES
 
 
@@ -100,79 +87,18 @@ def test_f44_the_time_spent_waiting_for_a_cold_read_is_in_the_statistics() -> No
     assert (found.wait_us, found.wait_us_max, found.waiting) == (7000, 7000, 0)
 
 
-def test_f44_non_sequential_reads_start_no_read_ahead() -> None:
+def test_f44_those_who_need_the_same_position_wait_for_one_load_even_if_one_of_them_fails() -> None:
     setting = ColdFile()
-    for position in (0, 20 * 1024 * KIB, 40 * 1024 * KIB):
-        setting.read(position)
+
+    def fail(_: OSError | None) -> None:
+        raise RuntimeError("broken")
+
+    for ready in (fail, setting.ready.append):
+        setting.reads.read(FileLoad(setting.leased, 0, KIB, is_shared=True), ready)
+    assert len(setting.helpers.given) == 1
+    with pytest.raises(RuntimeError, match="broken"):
         setting.helpers.finish()
-    assert setting.reads.statistics().ahead_bytes == 0
-
-
-def test_f44_a_sequential_reader_stops_waiting_once_read_ahead_starts() -> None:
-    setting = ColdFile()
-    waits = setting.read_in_order(200)
-    assert waits == 2, "the first range, and the second which makes it a stream"
-    found = setting.reads.statistics()
-    assert found.ahead_bytes >= 198 * RANGE_BYTES
-    assert found.streams == 1
-
-
-def test_f44_read_ahead_grows_up_to_its_bound() -> None:
-    setting = ColdFile(ahead_bytes_max=1024 * KIB)
-    setting.read_in_order(100)
-    ahead = [length for length in setting.helpers.lengths if length != RANGE_BYTES]
-    assert ahead[:4] == [AHEAD_BYTES_MIN, 512 * KIB, 1024 * KIB, 1024 * KIB]
-    assert max(ahead) == 1024 * KIB
-
-
-def test_f44_nothing_is_read_ahead_when_that_is_switched_off() -> None:
-    setting = ColdFile(ahead_bytes_max=0)
-    assert setting.read_in_order(10) == 10
-    assert setting.reads.statistics().ahead_bytes == 0
-
-
-def test_f44_slices_that_end_inside_a_batch_still_count_as_sequential() -> None:
-    setting = ColdFile()
-    position, waits = 0, 0
-    for _ in range(50):
-        if not setting.reads.is_ready(setting.leased, position, RANGE_BYTES):
-            waits += 1
-            setting.read(position)
-        setting.helpers.finish()
-        position += RANGE_BYTES - 3000
-    assert waits == 2
-
-
-@pytest.mark.extended
-def test_f44_read_ahead_leaves_workers_free_for_waiting_readers() -> None:
-    setting = ColdFile()
-    files = [setting.cold_file(f"/{number}") for number in range(5)]
-    for leased in files:
-        setting.reads.read(leased, 0, RANGE_BYTES, setting.ready.append)
-    setting.helpers.finish()
-    for leased in files:
-        setting.reads.read(leased, RANGE_BYTES, RANGE_BYTES, setting.ready.append)
-    found = setting.reads.statistics()
-    assert (found.ahead_now, found.ahead_max, found.waiting) == (2, 2, 5)
-    setting.helpers.finish()
-    assert setting.reads.statistics().ahead_now == 0
-
-
-def test_f44_the_number_of_tracked_read_ahead_streams_is_bounded() -> None:
-    setting = ColdFile(size=RANGE_BYTES)
-    for number in range(COLD_STREAM_FILES_MAX + 50):
-        leased = setting.cold_file(f"/{number}")
-        setting.reads.read(leased, 0, RANGE_BYTES, setting.ready.append)
-    for position in range(0, 100 * RANGE_BYTES, 50 * RANGE_BYTES):
-        setting.read(position)
-    assert setting.reads.statistics().streams <= COLD_STREAM_FILES_MAX + 8
-
-
-def test_f44_read_ahead_tracking_ends_at_the_end_of_the_file() -> None:
-    setting = ColdFile(size=10 * RANGE_BYTES)
-    setting.read_in_order(10)
-    assert setting.reads.statistics().streams == 0
-    assert setting.leased.holders == 1
+    assert (setting.ready, setting.leased.holders, setting.reads.statistics().waiting) == ([None], 1, 0)
 
 
 def test_f44_a_worker_holds_the_file_open_until_it_finishes() -> None:
@@ -187,7 +113,7 @@ def test_f44_a_worker_holds_the_file_open_until_it_finishes() -> None:
 
 def test_f44_prefetching_a_range_that_was_truncated_away_is_not_an_error() -> None:
     setting = ColdFile()
-    setting.read(32 * 1024 * KIB)
+    setting.read(512 * KIB)
     setting.leased.file.truncate(KIB)
     setting.helpers.finish()
     assert setting.ready == [None]
@@ -207,7 +133,7 @@ def test_f44_a_disk_error_is_passed_to_the_waiting_reader() -> None:
     setting.helpers.finish()
     assert [error is not None and error.errno for error in setting.ready] == [5, 5]
     found = setting.reads.statistics()
-    assert (found.failures, found.waiting) == (3, 0)
+    assert (found.failures, found.waiting) == (2, 0)
     assert setting.leased.holders == 1
 
 
@@ -226,10 +152,9 @@ def test_f44_close_releases_pending_cold_reads() -> None:
 
 def test_f44_all_ranges_of_a_lookup_are_loaded_before_it_is_retried() -> None:
     setting = ColdFile()
-    cold = ColdReadError(setting.leased, 0, KIB)
-    assert cold.joined(ColdReadError(setting.leased, 10 * RANGE_BYTES, KIB)) is cold
+    cold = ColdReadError(FileLoad(setting.leased, 0, KIB))
+    assert cold.joined(ColdReadError(FileLoad(setting.leased, 10 * RANGE_BYTES, KIB))) is cold
     assert setting.leased.holders == 3
-    assert setting.reads.statistics().streams == 0, "a look-up is no reader's way through a file"
     again: list[bool] = []
     setting.reads.read_all(cold, partial(again.append, True))
     assert setting.leased.holders == 3
@@ -238,7 +163,6 @@ def test_f44_all_ranges_of_a_lookup_are_loaded_before_it_is_retried() -> None:
     setting.helpers.finish()
     assert again == [True]
     assert setting.leased.holders == 1
-    assert setting.reads.statistics().streams == 0
 
 
 def test_a_pool_starts_threads_up_to_its_limit_and_closes() -> None:

@@ -1,28 +1,35 @@
-"""A downloaded chunk is verified when it comes back from the local disk (F48)."""
+"""A downloaded chunk is verified again once the trust in its file has ended (F48)."""
 
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from barnabas.system.file_load import ColdReadError
 from barnabas.system.page_cache import PageCache
 from barnabas.system.region import FileSlice
+from barnabas.system.verified_bytes import VERIFIED_FOR_MS
 from barnabas.tiered.chunks import CachedChunk
 from harness.batches import build_batch
+from harness.sim.clock import ManualClock
 
 
-def test_f48_a_chunk_that_fails_its_check_after_a_load_is_not_used_again(tmp_path: Path) -> None:
-    content = build_batch([b"1000 EUR"])
-    with closing(CachedChunk(content, str(tmp_path), PageCache())) as chunk:
-        file, records = chunk.leased.file, FileSlice(chunk.leased, 0, len(content))
-        assert not records.is_unchecked
-        chunk.leased.note_load(0)
-        assert records.is_unchecked
-        records.release()
-        chunk.recheck(file, 0, len(content))()
+@pytest.mark.parametrize("position", [7, 15, -3], ids=["base offset", "leader epoch", "record"])
+def test_f48_a_chunk_that_fails_its_check_is_not_used_again(tmp_path: Path, position: int) -> None:
+    content, clock = build_batch([b"1000 EUR"]), ManualClock()
+    with closing(CachedChunk(content, str(tmp_path), PageCache(), clock)) as chunk:
+        records = FileSlice(chunk.leased, 0, len(content), chunk)
+        assert records.is_verified(0, len(content))
+        clock.advance_ms(VERIFIED_FOR_MS)
+        with pytest.raises(ColdReadError) as cold:
+            chunk.find(0, may_wait=False)
+        cold.value.release()
         assert chunk.find(0, may_wait=True) == (0, len(content))
+        assert records.read() == content
 
-        file.write_at(content.index(b"1000"), [b"9"])
-        for use in chunk.recheck(file, 0, len(content)), lambda: chunk.find(0, may_wait=True):
+        chunk.leased.file.write_at(position % len(content), [b"9"])
+        chunk.leased.missed()
+        for use in records.read, lambda: chunk.find(0, may_wait=True):
             with pytest.raises(OSError, match="wrong checksum"):
                 use()
+        records.release()

@@ -118,7 +118,9 @@ class Node:
             copy_quota=Bucket(), chunks=cache(on_evicted=chunks.CachedChunk.close),
             write_epochs_of=lambda log: log.leader_epochs.persist_in_steps(log.directory.disk, lambda: True),
             lookups=cache(), checkpoint_log_starts=lambda _, then: then(),
-            store_chunk=lambda content, _: chunks.CachedChunk(content, world.cache_dir, PageCache()),
+            store_chunk=lambda content, _: chunks.CachedChunk(
+                content, world.cache_dir, PageCache(), world.clock
+            ),
         )  # fmt: skip
         objects = PartitionObjects(world, "p/")
         self.task = PartitionTask(

@@ -108,7 +108,7 @@ def _slice_steps(result: FetchPartitionResult, cut: Cut) -> Iterator[LogStep]:
         f"{records.length} bytes from byte {records.position} of {records.path}, referenced but not read yet"
     )
     if records.length < cut.length:
-        text += "; the CRC check dropped the rest, which is corrupt, incomplete or too much to check at once"
+        text += "; the CRC check dropped the rest, which is corrupt or too much to check at once"
     yield "slice", "F22", text, {"file": records.path, "position": records.position, "length": records.length}
     if is_cached := records.leased.file.is_cached(records.position, records.length):
         text = "fully in the page cache: no disk read is needed"

@@ -31,6 +31,7 @@ from barnabas.replica.fetch import (
 )
 from barnabas.replica.read_trace import ReadTrace
 from barnabas.storage.hung_syncs import hang_notice
+from barnabas.storage.verified_reader import CorruptRangeError
 
 if TYPE_CHECKING:
     from barnabas.fetch.reader import FetchReader
@@ -39,7 +40,6 @@ if TYPE_CHECKING:
     from barnabas.replica.partition import Partition
     from barnabas.storage.log import Log
     from barnabas.storage.offset_metadata import LogOffsetMetadata
-    from barnabas.storage.slice_check import CheckedSlice
 
 _NONE: Final = ErrorCode.NONE
 
@@ -172,7 +172,7 @@ def _read_steps(
         yield _remote(partition.log, request.fetch_offset, code)
     elif code and trace.diverging is None and trace.is_in_range is not False:
         text = f"the log cannot be read: {_error(code)}" + (f": {trace.failure}" if trace.failure else "")
-        yield from _check(trace.checked, result)
+        yield from _check(trace, result)
         yield "failed_read", "F43", text, {"error_code": int(code)}
     elif trace.log.lookups and trace.is_throttled:
         yield (
@@ -184,23 +184,21 @@ def _read_steps(
     elif trace.log.lookups and trace.bound is not None:
         limit = _limit_text(trace, params)
         yield from log_steps(partition.log, trace.log, request.fetch_offset, trace.bound, result, limit=limit)
-        yield from _check(trace.checked, result)
+        yield from _check(trace, result)
 
 
-def _check(checked: CheckedSlice | None, result: FetchPartitionResult) -> Iterator[LogStep]:
-    if checked is not None:
-        why = "these bytes came from the disk"
-        if checked.guard is not None:
-            why = "fetch.verify.crc is set or the log is damaged"
-        text = f"{why}, so CRCs and offsets are verified: sound up to byte {checked.good_end}"
-        if checked.damage is not None:
-            text += f"; corrupt from there: {checked.damage}"
-        yield "check", "F48", text, {"verified_to": checked.good_end, "corruption": checked.damage}
-    elif (records := result.records) is not None:
-        text = "none is needed while the bytes stay in the page cache: this run wrote or verified them"
-        if records.is_unchecked:
-            text = "a worker thread verifies the slice before it is sent"
-        yield "check", "F48", text, {"verified_to": None, "corruption": None}
+def _check(trace: ReadTrace, result: FetchPartitionResult) -> Iterator[LogStep]:
+    records, failure = result.records, trace.failure
+    corruption = failure.corruption if isinstance(failure, CorruptRangeError) else trace.log.corruption
+    if corruption is not None:
+        text = f"CRCs, offsets and epochs are sound up to byte {corruption.position}"
+        text += f"; corrupt from there: {corruption.what}"
+        yield "check", "F48", text, {"verified_to": corruption.position, "corruption": corruption.what}
+    elif records is not None:
+        text = "the slice was appended or verified within the last minute"
+        if records.guard is not None:
+            text = "fetch.verify.crc is set or the log is damaged, so this fetch has verified the slice"
+        yield "check", "F48", text, {"verified_to": records.position + records.length, "corruption": None}
 
 
 def _error(code: ErrorCode) -> str:

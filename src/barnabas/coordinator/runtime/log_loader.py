@@ -9,6 +9,7 @@ corrupt batch does fail the load: skipping it would rewind a group, and a replic
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable, Iterator
 from enum import Enum
@@ -23,8 +24,8 @@ from barnabas.protocol.control_records import ControlType, parse_control_type
 from barnabas.protocol.record_batch import BatchHeader, crc_matches, iter_batches, parse_records
 from barnabas.protocol.records import Record
 from barnabas.storage.log import Log
-from barnabas.system.cold_reads import ColdReadError, ColdReads
-from barnabas.system.region import LeasedFile
+from barnabas.system.cold_reads import ColdReads
+from barnabas.system.file_load import ColdReadError
 
 _log = logging.getLogger(__name__)
 
@@ -83,7 +84,7 @@ class LogLoader:
         self._now_us = now_us
         self._open_producers: set[int] = set()
         self._cold_reads = cold_reads
-        self._cold: ColdReadError | tuple[LeasedFile, int, int] | None = None
+        self._cold: ColdReadError | None = None
         self._steps = self._replay_all()
         self.end_offset = log.log_end_offset
         self.record_count = 0
@@ -109,14 +110,10 @@ class LogLoader:
         return LoadProgress.DONE
 
     def prefetch(self, ready: Callable[[], None]) -> None:
-        """Read the next data into the page cache on a worker thread; call `ready` on success or failure."""
+        """Load and verify the next data on a worker thread; call `ready` on success or failure."""
         assert self._cold_reads is not None
-        if isinstance(self._cold, ColdReadError):
-            self._cold_reads.read_all(self._cold, ready)
-            return
         assert self._cold is not None
-        leased, position, length = self._cold
-        self._cold_reads.read(leased, position, length, lambda _: ready())
+        self._cold_reads.read_all(self._cold, ready)
 
     def _replay_all(self) -> Iterator[bool]:
         """Replay the log in steps, yielding True when the next data must be prefetched."""
@@ -152,7 +149,7 @@ class LogLoader:
             offset = reached
 
     def _read(self, offset: int, *, may_wait: bool) -> bytes | None:
-        """Return raw batches from an offset; None at the end, or on a page cache miss (sets `_cold`)."""
+        """Return raw batches from an offset; None at the end, or if they must be loaded (sets `_cold`)."""
         log = self._log
         self._cold = None
         try:
@@ -165,12 +162,15 @@ class LogLoader:
         if found is None:
             return None
         try:
-            byte_range = (found.leased, found.position, found.length)
-            if not may_wait and self._cold_reads is not None and not self._cold_reads.is_ready(*byte_range):
-                self._cold = byte_range
-                return None
-            return found.read()
+            if self._cold_reads is not None:
+                self._cold_reads.read_ahead(found)
+            return found.read(may_wait=may_wait)
+        except ColdReadError as cold:
+            self._cold = cold
+            return None
         except OSError as error:
+            if error.errno == errno.EBADMSG:
+                raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"{log.name} is corrupt: {error}") from error
             raise log.directory.failed(error, f"loading {log.name}") from error
         finally:
             found.release()

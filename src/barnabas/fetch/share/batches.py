@@ -2,15 +2,15 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
-from functools import partial
 from typing import Final
 
 from barnabas.storage.batch_scan import corrupt, read_heads
-from barnabas.storage.cold_lookup import try_read_at
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.system.disk import Buffer
+from barnabas.system.file_load import ColdReadError
 from barnabas.system.region import FileSlice
 
-_COLD_READ_BYTES: Final = 4 * 1024 * 1024
+_LOADED_BYTES: Final = 4 * 1024 * 1024
 
 
 class Batches:
@@ -59,8 +59,7 @@ class Batches:
     def _scan(self, offset: int) -> None:
         leased, end = self._records.leased, self._records.position + self._records.length
         previous = self.lasts[-1] if self.lasts else -1
-        read_at = None if self._may_wait else partial(try_read_at, leased, end, scan_bytes=_COLD_READ_BYTES)
-        for head in read_heads(leased.file, self._positions[-1], end, read_at):
+        for head in read_heads(leased.file, self._positions[-1], end, self._read_at):
             first, last = head.base_offset, head.last_offset
             if first <= previous:
                 raise corrupt(leased.file, head.position, "invalid batch header")
@@ -74,6 +73,20 @@ class Batches:
             if last >= offset:
                 return
             previous = last
+
+    def _read_at(self, position: int, length: int) -> Buffer:
+        records = self._records
+        offset = position - records.position
+        content = (
+            records.leased.try_read_at(position, length) if records.is_verified(offset, length) else None
+        )
+        if content is not None:
+            return content
+        load = records.load(offset, min(records.length - offset, _LOADED_BYTES))
+        if not self._may_wait:
+            raise ColdReadError(load)
+        load.run_now()
+        return records.leased.file.read_at(position, length)
 
     def _is_aborted(self, producer_id: int, offset: int) -> bool:
         transactions = self._transactions.get(producer_id, ())

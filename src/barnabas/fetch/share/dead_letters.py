@@ -32,7 +32,7 @@ from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.produce import AppendPartition
 from barnabas.storage.remote_tier import REMOTE_SEGMENT
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
@@ -346,13 +346,13 @@ class DeadLetterQueues:
                 )
             except ColdReadError as cold:
                 attempt.deferrals_left -= 1
-                yield from share.context.replicas.cold_lookups.wait(cold, None)
+                yield from share.context.replicas.disk_waits.wait(cold, None)
                 continue
             if result.error_code not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
                 raise ApiError(result.error_code, "cannot read the record")
             if result.records is not None:
                 try:
-                    return (yield from in_thread(result.records.read))
+                    return (yield from share.context.replicas.disk_waits.read(result.records))
                 finally:
                     result.records.release()
             if result.offset_metadata.segment_base_offset != REMOTE_SEGMENT:

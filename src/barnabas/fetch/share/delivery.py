@@ -21,7 +21,7 @@ from barnabas.fetch.share.partition import ShareContext, SharePartition
 from barnabas.fetch.share.service import ShareSession
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchReason, release_records
 from barnabas.security.resources import Resource
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 from barnabas.system.region import FileSlice
 from barnabas.timing.purgatory import DelayedOperation
 
@@ -104,7 +104,7 @@ class Delivery:
         if cold is not None:
             if not self._results:
                 self._attempt.deferrals_left -= 1
-                self._context.replicas.cold_lookups.try_later(cold, self.start, self._owner)
+                self._context.replicas.disk_waits.try_later(cold, self.start, self._owner)
                 return
             cold.release()
         self._respond(self._results + [Delivered(*one) for one in self._repeated.items()])

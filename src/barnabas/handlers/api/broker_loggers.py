@@ -69,7 +69,6 @@ MODULES: Final = (
     "barnabas.fetch.link_limits",
     "barnabas.fetch.request",
     "barnabas.fetch.service",
-    "barnabas.fetch.verifier",
     "barnabas.handlers.api.streams_topics",
     "barnabas.handlers.authentication",
     "barnabas.handlers.dispatch",

@@ -7,6 +7,7 @@ derived one. It is right if a read_committed consumer gets the same records with
 from collections.abc import Sequence
 from itertools import pairwise
 
+from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import BatchHeader, HeaderFields
 from barnabas.storage.indexes.index_check import INDEX_BYTES_MAX
 from barnabas.storage.indexes.index_file import read_entries
@@ -74,13 +75,14 @@ class SegmentAborts:
         return right
 
 
-def stored_aborts(disk: Disk, path: str) -> tuple[list[AbortedTransaction], bool]:
-    """Return the entries of an index file, which may be missing, and whether it has the right format."""
+def stored_aborts(disk: Disk, path: str, crc: int | None = None) -> tuple[list[AbortedTransaction], bool]:
+    """Return the entries of an index file, which may be missing, and whether its format and `crc` are right."""
     size = disk.size(path) if disk.exists(path) else 0
     content = read_entries(disk, path) if 0 < size <= INDEX_BYTES_MAX else b""
     entries = list(ENTRY.iter_unpack(content[: len(content) - len(content) % ENTRY.size]))
     is_valid = (
         size <= INDEX_BYTES_MAX and not len(content) % ENTRY.size and not any(one[0] for one in entries)
     )
+    is_valid &= crc in (None, crc32c(content, 0))
     stored = [AbortedTransaction._make(one[1:]) for one in entries]
     return stored, is_valid and all(one.last_offset < other.last_offset for one, other in pairwise(stored))

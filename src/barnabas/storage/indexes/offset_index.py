@@ -55,6 +55,12 @@ class OffsetIndex(SparseIndex):
             return self.base_offset, 0
         return self.base_offset + self._offsets[at], self._positions[at]
 
+    def entries_before(self, offset: int, position: int) -> list[tuple[int, int]]:
+        """Return the last two entries that are at or below both an offset and a position, the later first."""
+        stop = bisect_right(self._offsets, offset - self.base_offset)
+        stop = min(stop, bisect_right(self._positions, position))
+        return [self.entry(number) for number in (stop - 1, stop - 2) if number >= 0]
+
     def offset_at_or_after(self, position: int) -> int | None:
         """Return the offset of the first entry whose position is at least `position` (F17), or None.
 

@@ -55,6 +55,13 @@ class TimeIndex(SparseIndex):
             return NO_TIMESTAMP, self.base_offset
         return self._timestamps[at], self.base_offset + self._offsets[at]
 
+    def search_start(self, timestamp: int) -> int:
+        """Return an offset before which every record is older than `timestamp`, even if an entry is wrong."""
+        at = bisect_right(self._timestamps, timestamp) - 1
+        if at < 1 or self._timestamps[at - 1] >= self._timestamps[at]:
+            return self.base_offset
+        return self.base_offset + min(self._offsets[at - 1], self._offsets[at])
+
     def last_entry(self) -> tuple[int, int]:
         """Return (timestamp, offset) of the last entry; (-1, base offset) when empty."""
         if not self._timestamps:

@@ -11,6 +11,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.protocol.checksum import crc32c
 from barnabas.storage.indexes.index_file import read_entries, write_entries
 from barnabas.system.disk import Disk
 
@@ -19,7 +20,7 @@ _VERSION = 0
 
 
 class CorruptTransactionIndexError(ApiError, ValueError):
-    """Fails what needs the index, for its partition alone, until `barnabas doctor` rebuilds the file."""
+    """Fails what needs the index, for its partition alone, until the scrub or `doctor` rebuilds it."""
 
 
 class AbortedTransaction(NamedTuple):
@@ -47,12 +48,16 @@ class TransactionIndex:
         self._written = 0
 
     @classmethod
-    def load(cls, disk: Disk, path: str) -> TransactionIndex:
-        """Read an index file, which may be missing. Raises CorruptTransactionIndexError."""
+    def load(cls, disk: Disk, path: str, crc: int | None = None) -> TransactionIndex:
+        """Read an index file, which may be missing. Raises CorruptTransactionIndexError.
+
+        Args:
+            crc: the one that the file had when it was last written or checked.
+        """
         index = cls()
-        if not disk.exists(path):
-            return index
-        content = read_entries(disk, path)
+        content = read_entries(disk, path) if disk.exists(path) else b""
+        if crc not in (None, crc32c(content, 0)):
+            raise CorruptTransactionIndexError(ErrorCode.CORRUPT_MESSAGE, f"{path} has changed or is missing")
         if len(content) % ENTRY.size:
             raise CorruptTransactionIndexError(
                 ErrorCode.CORRUPT_MESSAGE, f"{path} is {len(content)} bytes long, entries are {ENTRY.size}"

@@ -666,7 +666,7 @@ class OpeningLog:
                 last.unseal()
             last.leased.file.truncate(position)
             last.leased.file.sync()
-            last.unchecked.remove(position, last.size)
+            last.verified.forget()
             last.size = position
 
     def _quarantine(self, segment: LogSegment) -> str | None:

@@ -170,6 +170,9 @@ class LogRepair:
         if (active.has_descriptor or not active.size) and known.report_if_removed(active):
             return (yield from self._write_back(key, known))
         record = known.damage_record()
+        if record.has_corrupt_aborts:
+            record.has_corrupt_aborts = False
+            self._manager.scrub.check_aborts_soon(known)
         findings, repairs, reached = sorted(record.findings), record.repairs, (-1, 0)
         places = [(one.base_offset, None) for one in known.segments] if WHOLE_LOG in findings else []
         left: dict[tuple[int, int], Damage] = {}

@@ -19,7 +19,7 @@ from barnabas.storage.batch_repair import (
 )
 from barnabas.storage.batch_scan import BatchHead, parse_head
 from barnabas.storage.old_formats import OLD_FORMAT, OldMessage, old_message_at, old_run_at
-from barnabas.storage.verifier import Fault, Read, Verifier, epoch_at, is_sound, reader_of
+from barnabas.storage.verifier import Fault, Read, Verifier, epoch_at, is_cache_wrong, is_sound, reader_of
 
 WINDOW_BYTES = 1024 * 1024
 WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
@@ -250,18 +250,12 @@ class Survey:
 
     def _right_epoch(self, header: BatchHeader, end: int) -> Found | None:
         """Restore a leader epoch if the neighbours confirm the cache. Otherwise stop comparing with that."""
-        verifier, wrong = self.verifier, header.partition_leader_epoch
-        right, following = epoch_at(verifier.epochs, header.base_offset)[0], verifier.head_at(end)
+        verifier, following = self.verifier, self.verifier.head_at(end)
         near = self._epoch, following.leader_epoch if following else None
-
-        def is_in_order(epoch: int) -> bool:
-            return (near[0] is None or near[0] <= epoch) and (near[1] is None or epoch <= near[1])
-
-        is_possible = wrong in near or (is_in_order(wrong) and wrong in dict(verifier.epochs))
-        if is_possible or (right not in near and is_in_order(wrong)) or not is_in_order(right):
+        if is_cache_wrong(verifier.epochs, header.base_offset, header.partition_leader_epoch, near):
             verifier.epochs, self.epochs_fit = (), False
             return None
-        return self._restore_epoch(header, end, right)
+        return self._restore_epoch(header, end, epoch_at(verifier.epochs, header.base_offset)[0])
 
     def _is_lone_epoch(self, header: BatchHeader, end: int) -> bool:
         """Whether both neighbours have one other leader epoch, at an offset that the cache does not cover."""

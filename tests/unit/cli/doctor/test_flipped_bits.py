@@ -11,19 +11,15 @@ snapshots, the small files. Then
 import random
 from collections.abc import Iterator
 from contextlib import suppress
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.fetch.attempt import ReadAttempt
-from barnabas.fetch.verifier import FetchVerifier
+from barnabas.base.errors import ApiError
 from barnabas.operations.offline.doctor.findings import Fix, Severity
 from barnabas.operations.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches, parse_records
-from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log import Log
@@ -89,7 +85,7 @@ def make_log() -> tuple[Files, Records, int]:
             log.append([marker(5, commit=commit)], leader_epoch=number // 50, origin=AppendOrigin.COORDINATOR)
     log.close()
     files = {name: harness.content(name) for name in harness.names()}
-    records = read_all(harness.open(clean=True), verified=False)
+    records = read_all(harness.open(clean=True), guarded=False)
     assert max(records) == log.log_end_offset - 1
     return files, records, log.log_end_offset
 
@@ -108,36 +104,30 @@ def question(end: int) -> PartitionToExamine:
     return target_at("/data/t-0", clean=True, recovery_point=end, topic_id=TOPIC_ID)
 
 
-def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
+def read_all(log: Log, *, guarded: bool, end: int = 2**62) -> Records:
     """Return the records that a consumer gets when it fetches in sequence and skips offsets that fail.
 
     Args:
         end: where to stop; a flipped base offset can make the log end offset arbitrary.
     """
-    verifier = FetchVerifier(verifies_all=True)
-    partition: Any = SimpleNamespace(log=log)
     got: Records = {}
     offset = log.log_start_offset
     while offset < min(log.log_end_offset, end):
-        request = FetchPartition("t", bytes(16), 0, offset, 3000)
-
-        def read(offset: int = offset) -> FetchPartitionResult:
-            data = log.read(offset, log.log_end_offset_metadata, 3000, min_one_message=True)
-            return FetchPartitionResult(
-                ErrorCode.NONE, offset_metadata=data.offset_metadata, records=data.records
-            )
-
         try:
-            result = read()
-            if verified and result.records is not None:
-                result = verifier.verified(partition, request, ReadAttempt(), result, read)
-        except ApiError as error:
-            result = FetchPartitionResult(error.code)
-        if result.records is None:
+            records = log.read(
+                offset,
+                log.log_end_offset_metadata,
+                3000,
+                min_one_message=True,
+                own_checks={} if guarded else None,
+            ).records
+        except ApiError:
+            records = None
+        if records is None:
             offset += 1
             continue
-        content = result.records.read()
-        result.records.release()
+        content = records.read()
+        records.release()
         before = offset
         for position, header in iter_batches(content, allow_partial_tail=True):
             for record in parse_records(content, position, header):
@@ -176,7 +166,7 @@ def test_a_healthy_log_has_no_findings(sound: tuple[Files, Records, int]) -> Non
     report = examine_partition(disk_with(files), question(end))
     assert report.findings == []
     assert (report.log_end_offset, report.segments) == (end, sum(name.endswith(".log") for name in files))
-    assert read_all(LogHarness(disk_with(files), config=CONFIG).open(clean=True), verified=True) == records
+    assert read_all(LogHarness(disk_with(files), config=CONFIG).open(clean=True), guarded=True) == records
 
 
 @pytest.mark.extended
@@ -207,10 +197,11 @@ def test_random_bit_flips_are_reported_and_verified_fetches_return_no_wrong_reco
         if kind not in NOT_COVERED:
             with suppress(CorruptLogError):  # no power failure flips a bit
                 recovered = LogHarness(disk_with(damaged), config=CONFIG).open(recovery_point=0)
-                left = read_all(recovered, verified=False)
+                left = read_all(recovered, guarded=False)
                 assert all(records.get(offset) == record for offset, record in left.items()), where
 
-        served = read_all(log, verified=True, end=end + 3)
-        wrong = {offset for offset, record in served.items() if records.get(offset) != record}
-        assert not wrong, f"{where}: {sorted(wrong)}"
+        for guarded in (False, True):
+            served = read_all(log, guarded=guarded, end=end + 3)
+            wrong = {offset for offset, record in served.items() if records.get(offset) != record}
+            assert not wrong, f"{where}: {sorted(wrong)}"
     assert restored, "no flipped bit of a batch could be put back"

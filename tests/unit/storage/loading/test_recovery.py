@@ -223,7 +223,7 @@ def test_startup_completes_a_finished_swap_and_removes_other_deleted_cleaned_and
         harness.disk.open(f"{harness.path}/{file_name}", create=True).write_at(0, [content])
 
     cleaned = harness.content(name(0)) + harness.content(name(4))
-    put(name(0) + ".deleted")
+    harness.disk.rename(f"{harness.path}/{name(0)}", f"{harness.path}/{name(0)}.deleted")
     put(name(0) + ".swap", cleaned)  # replaces the segments 0 and 4
     put(name(0, "index") + ".swap")
     put(name(0, "timeindex") + ".swap")

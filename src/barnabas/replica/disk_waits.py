@@ -1,6 +1,6 @@
-"""Defers requests whose lookup needs pages that are not in the page cache (F44).
+"""Defers requests that need bytes which are not verified or not in the page cache (F44, F48).
 
-A worker thread loads the pages, and the lookup then starts over, because partitions may have been deleted,
+A worker thread loads the bytes, and the read then starts over, because partitions may have been deleted,
 truncated or moved meanwhile. ListOffsets repeats only the searches that waited. After COLD_READ_TRIES_MAX
 tries, or TIME_SEARCH_TRIES_MAX for a search by time in one partition, a lookup may block on the disk, so that
 a request completes even if pages are evicted as fast as they are loaded.
@@ -11,7 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 
 from barnabas.base.limits import COLD_READ_TRIES_MAX
-from barnabas.system.cold_reads import ColdReadError, ColdReads
+from barnabas.system.cold_reads import ColdReads
+from barnabas.system.file_load import ColdReadError
+from barnabas.system.region import FileSlice
 from barnabas.timing.owners import closing_on_error
 from barnabas.timing.steps import Steps, wait_for
 
@@ -21,8 +23,8 @@ class _Deferred:
     again: Callable[[], None] | None  # None once cancelled
 
 
-class ColdLookups:
-    """The requests that wait while a worker thread loads file pages for their lookups.
+class DiskWaits:
+    """The requests that wait while a worker thread loads a part of a file for them.
 
     Args:
         cold_reads: None makes lookups block on the disk.
@@ -54,6 +56,15 @@ class ColdLookups:
     def wait(self, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
         """Suspend the calling generator until the pages are in memory; see `try_later`."""
         return wait_for(lambda resume: self.try_later(cold, lambda: resume(None), owner))
+
+    def read(self, records: FileSlice) -> Steps[bytes]:
+        """Return the bytes of a slice, which the caller releases. Raises OSError."""
+        for _ in range(self.tries_max):
+            try:
+                return records.read(may_wait=False)
+            except ColdReadError as cold:
+                yield from self.wait(cold, None)
+        return records.read()
 
     def cancel_owner(self, owner: Hashable) -> int:
         """Drop a closed connection's deferred request (F31), and return how many there were."""

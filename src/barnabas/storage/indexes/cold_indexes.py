@@ -1,8 +1,7 @@
-"""Lookups that raise ColdReadError instead of waiting for the disk (F44).
+"""Reads of index files that raise ColdReadError instead of waiting for the disk (F44).
 
-Finding an offset may read a sealed segment's index files and some batch headers. If these are not in the page
-cache, a worker thread loads the ranges named in the error and the lookup starts over. That is cheap, and
-keeps no partial state that a truncation or deletion could invalidate.
+If they are not in the page cache, a worker thread loads the ranges named in the error and the lookup starts
+over. That is cheap, and keeps no partial state that a truncation or deletion could invalidate.
 
 Opening a file can still wait for its directory entry and inode, because there is no non-blocking open.
 """
@@ -13,42 +12,22 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.disk import Buffer, Disk
+from barnabas.system.file_load import ColdReadError, FileLoad
 from barnabas.system.region import LeasedFile
 
 if TYPE_CHECKING:
     from barnabas.storage.segment import LogSegment
 
-SCAN_BYTES: Final = 64 * 1024
-"""Readahead for a header scan: many times `index.interval.bytes`, so it covers the first records too."""
-
 RANGES_MAX: Final = 64
 """The most files that one lookup holds open."""
 
 
-def try_read_at(
-    leased: LeasedFile, end: int, position: int, length: int, *, scan_bytes: int = SCAN_BYTES
-) -> Buffer:
-    """Read bytes of a file if they are in the page cache; otherwise raise ColdReadError.
-
-    Args:
-        end: readahead stops at this position.
-        scan_bytes: how much to read ahead on a miss.
-    """
-    data = leased.file.try_read_at(position, length)
+def try_read_header(leased: LeasedFile, position: int, length: int) -> Buffer:
+    """Read the batch header that must agree with an index's last entry, or raise ColdReadError."""
+    data = leased.try_read_at(position, length)
     if data is None:
-        leased.note_load(position)
-        raise ColdReadError(leased, position, max(length, min(scan_bytes, end - position)))
-    return data
-
-
-def read_at(leased: LeasedFile, position: int, length: int) -> Buffer:
-    """Read bytes of a file for a lookup that may wait for the disk, and note if it has to (F48)."""
-    data = leased.file.try_read_at(position, length)
-    if data is None:
-        leased.note_load(position)
-        return leased.file.read_at(position, length)
+        raise ColdReadError(FileLoad(leased, position, length))
     return data
 
 
@@ -59,7 +38,7 @@ def try_read_index(leased: LeasedFile, position: int, length: int) -> Buffer:
     """
     data = leased.file.try_read_at(position, length)
     if data is None:
-        raise ColdReadError(leased, 0, leased.file.size())
+        raise ColdReadError(FileLoad(leased, 0, leased.file.size()))
     return data
 
 
@@ -74,7 +53,7 @@ def require_files(disk: Disk, paths: Iterable[str]) -> None:
         try:
             size = leased.file.size()
             if size and not leased.file.is_cached(0, size):
-                found = ColdReadError(leased, 0, size)
+                found = ColdReadError(FileLoad(leased, 0, size))
                 cold = found if cold is None else cold.joined(found)
         finally:
             leased.release()
@@ -91,7 +70,7 @@ def require_max_timestamps(segments: Iterable[LogSegment]) -> None:
                 segment.require_indexes()
             except ColdReadError as met:
                 cold = met if cold is None else cold.joined(met)
-                if len(cold.ranges) >= RANGES_MAX:
+                if len(cold.loads) >= RANGES_MAX:
                     break
     if cold is not None:
         raise cold
@@ -114,6 +93,5 @@ def require_indexes(disk: Disk, index_path: str, time_index_path: str, leased: L
     finally:
         file.close()
     position = int.from_bytes(entry, "big")
-    if 0 < position <= size - HEADER_BYTES and not leased.file.is_cached(position, HEADER_BYTES):
-        leased.note_load(position)
-        raise ColdReadError(leased, position, HEADER_BYTES)
+    if 0 < position <= size - HEADER_BYTES and not leased.is_cached(position, HEADER_BYTES):
+        raise ColdReadError(FileLoad(leased, position, HEADER_BYTES))

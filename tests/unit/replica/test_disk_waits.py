@@ -12,7 +12,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchParams
 from barnabas.replica.partition import Partition
-from barnabas.system.cold_reads import ColdReadError
+from barnabas.system.file_load import ColdReadError
 from tests.support.cold_broker import BATCHES, ColdBroker
 from tests.support.replica_setup import BATCH_BYTES, TOPIC_ID, ask
 
@@ -46,7 +46,7 @@ def test_f44_a_fetch_of_the_last_batch_needs_no_worker_or_disk_read() -> None:
     answer.release()
 
 
-def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batch_headers(
+def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     broker = ColdBroker()
@@ -60,7 +60,7 @@ def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batch
     monkeypatch.setattr(FetchReader, "read", counted)
     answers = broker.fetch(ask(30), isolation=FetchIsolation.TXN_COMMITTED)
     broker.run_workers()
-    assert tries == [0, 1, 2, 3], "the index files, the batch headers, the check (F48), and then all of it"
+    assert tries == [0, 1, 2], "the index files, the check (F48), and then all of it"
     answers[0].release()
 
 
