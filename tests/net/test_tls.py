@@ -404,3 +404,28 @@ def test_a_configured_dhe_cipher_suite_can_be_negotiated(tmp_path):
     with running, client_of(listener) as client:
         client.socket = context.wrap_socket(client.socket, server_hostname="localhost")
         assert client.ask(b"hello") == b"hello"
+
+
+def test_a_reset_of_one_connection_does_not_fail_the_next_one_that_waits() -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    (authority := trustme.CA()).issue_cert("localhost").configure_cert(context)
+    trusting = ssl.create_default_context()
+    authority.configure_trust(trusting)
+
+    def connected(listening: socket.socket) -> tuple[TlsTransport, TlsTransport]:
+        client = TlsTransport(socket.create_connection(listening.getsockname()), trusting, "localhost")
+        pair = TlsTransport(listening.accept()[0], context), client
+        wait_until(lambda: {one.handshake() for one in pair} == {HandshakeProgress.DONE}, "the handshake")
+        return pair
+
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        (failing, leaving), (healthy, staying) = connected(listening), connected(listening)
+    leaving.reset_on_close()
+    leaving.close()
+    select.select([failing], [], [], TIMEOUT_S)
+    with pytest.raises(ConnectionError):
+        failing.send(b"response")
+    with pytest.raises(BlockingIOError):
+        healthy.receive_into(bytearray(10))
+    for transport in failing, healthy, staying:
+        transport.close()

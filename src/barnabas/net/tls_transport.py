@@ -14,6 +14,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import Enum, auto
+from functools import cache
 from typing import cast
 
 from barnabas.net.distinguished_name import subject_of
@@ -40,6 +41,21 @@ class HandshakeProgress(Enum):
     DONE = auto()
     READABLE = auto()
     WRITABLE = auto()
+
+
+@cache
+def _scratch_context() -> ssl.SSLContext:
+    return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
+def _clear_error_queue() -> None:
+    """Call after a socket error, which CPython leaves in the thread's OpenSSL error queue (gh-148594).
+
+    The next connection that has to wait would get that error instead. The ssl module has no call that clears
+    the queue, but it does so when it refuses a cipher list.
+    """
+    with suppress(ssl.SSLError):
+        _scratch_context().set_ciphers("none")
 
 
 class TlsTransport:
@@ -89,6 +105,9 @@ class TlsTransport:
             return HandshakeProgress.READABLE
         except ssl.SSLWantWriteError:
             return HandshakeProgress.WRITABLE
+        except OSError:
+            _clear_error_queue()
+            raise
         certificate = self._socket.getpeercert(True)
         if certificate is not None:
             try:
@@ -135,6 +154,9 @@ class TlsTransport:
             # EOF without close_notify is safe: length prefixes reveal any truncation.
             self.has_unread = filled > 0
             return filled
+        except OSError:
+            _clear_error_queue()
+            raise
         if filled == length:
             self.has_unread = self._socket.pending() > 0
         return filled
@@ -156,6 +178,9 @@ class TlsTransport:
             raise ConnectionAbortedError("the peer attempted TLS renegotiation") from None
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError) as error:
             raise BrokenPipeError(str(error)) from None
+        except OSError:
+            _clear_error_queue()
+            raise
         return sent
 
     def send_parts(self, parts: Sequence[Buffer], more: bool) -> int:  # noqa: ARG002 - TLS has no MSG_MORE
@@ -207,5 +232,7 @@ class TlsTransport:
             except (OSError, ValueError) as error:
                 if isinstance(error, ssl.SSLWantWriteError):
                     return False
+                if not isinstance(error, ssl.SSLError):
+                    _clear_error_queue()
             self._is_shut = True
         return True
