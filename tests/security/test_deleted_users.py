@@ -1,10 +1,13 @@
 """Deleting a user's last credential ends its connections and tokens. Other changes end nothing."""
 
+from types import SimpleNamespace
+
 import pytest
 from click.testing import CliRunner
 
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.root import root
+from barnabas.cluster import orphaned_tokens
 from barnabas.metadata.security_records import SecurityRecords
 from barnabas.protocol import messages as m
 from barnabas.security.errors import AuthenticationError
@@ -152,3 +155,25 @@ def test_a_deletion_takes_effect_on_every_broker_and_at_the_controller(tmp_path,
         eventually(lambda: list(described(admin)) == [his.token_id], "the removal")
         assert is_served(staying)
         delete_itself(one, one.port, tmp_path)
+
+
+@pytest.mark.parametrize(("misses", "requests", "errors"), [(0, 1, 0), (3, 4, 0), (99, 20, 1)])
+def test_a_token_that_the_controller_does_not_find_yet_is_expired_again(
+    monkeypatch, caplog, misses, requests, errors
+):
+    records, due, sent = SecurityRecords(), [], []
+    records.replay(m.UserScramCredentialRecord(name="eve", mechanism=1), set())
+    records.replay(m.DelegationTokenRecord(owner="User:eve", token_id="new"), set())
+    records.replay(m.RemoveUserScramCredentialRecord(name="eve", mechanism=1), set())
+
+    def send(_kind, envelope, received):
+        sent.append(envelope)
+        code = ErrorCode.DELEGATION_TOKEN_NOT_FOUND if len(sent) <= misses else ErrorCode.NONE
+        due.append(lambda: received(code))
+
+    monkeypatch.setattr(orphaned_tokens, "_error_of", int)
+    connector = SimpleNamespace(call_later=lambda _, call: due.append(call))
+    tokens = orphaned_tokens.OrphanedTokens(SimpleNamespace(send=send, connector=connector), records, "key")
+    while tokens.expire() or due:
+        due.pop(0)()
+    assert (len(sent), caplog.text.count("refuses to remove")) == (requests, errors)

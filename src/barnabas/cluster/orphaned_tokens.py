@@ -25,6 +25,10 @@ _log = logging.getLogger(__name__)
 _VERSION: Final = 2
 """Every KRaft controller with tokens has it."""
 
+_TRIES_MAX: Final = 20
+_RETRY_MS: Final = 500
+"""Apache Kafka's controller looks for a token in a cache that lags, so it may not find one that is new."""
+
 
 class OrphanedTokens:
     """Sends ExpireDelegationToken requests, one at a time, until the controller has responded to each."""
@@ -35,6 +39,7 @@ class OrphanedTokens:
         self._secret_key = secret_key
         self._answered: set[str] = set()
         self._is_busy = False
+        self._tries = 0
 
     def expire(self) -> None:
         """Send the next request, unless one is in flight. Call it after each change of the metadata."""
@@ -57,8 +62,15 @@ class OrphanedTokens:
     def _received(self, token_id: str, response: Any) -> None:
         self._is_busy = False
         if response is not None:
+            code, is_left = _error_of(response), token_id in self._records.orphaned_tokens
+            self._tries += 1
+            if code == ErrorCode.DELEGATION_TOKEN_NOT_FOUND and is_left and self._tries < _TRIES_MAX:
+                self._is_busy = True
+                self._quorum.connector.call_later(_RETRY_MS, partial(self._received, token_id, None))
+                return
+            self._tries = 0
             self._answered.add(token_id)
-            if (code := _error_of(response)) not in (ErrorCode.NONE, ErrorCode.DELEGATION_TOKEN_NOT_FOUND):
+            if code and is_left:
                 _log.error(
                     "the controller refuses to remove the delegation token %s of a deleted user (%s), so "
                     "other brokers, or this one after a restart, may accept it until it expires",
