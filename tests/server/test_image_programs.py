@@ -169,7 +169,7 @@ def test_a_container_is_not_healthy_before_its_script_starts_the_broker(
     assert (health.health_problem(tmp_path) is None) == is_healthy
 
 
-@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="the image is Linux, unlike --portable")
+@pytest.mark.skipif(sys.platform != "linux", reason="the image is Linux, unlike --portable")
 def test_a_container_that_sets_listeners_needs_a_broker_whatever_starts_it(tmp_path):
     (tmp_path / "1/fd").mkdir(parents=True)
     (tmp_path / "1/cmdline").write_text("supervisord")

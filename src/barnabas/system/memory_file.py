@@ -9,7 +9,7 @@ from barnabas.system import features
 
 def unnamed_file(content: bytes, folder: str | None = None) -> IO[bytes]:
     """Return a file with `content`, in memory unless a `folder` is given. Raises OSError."""
-    descriptor = _memory_descriptor() if folder is None and features.IS_LINUX else -1
+    descriptor = memory_descriptor("barnabas") if folder is None and features.IS_LINUX else -1
     if descriptor >= 0:
         file: IO[bytes] = open(descriptor, "r+b")  # noqa: SIM115 - the caller closes it
     else:
@@ -31,9 +31,10 @@ def path_of(file: IO[bytes]) -> str:
     return f"/dev/fd/{file.fileno()}"
 
 
-def _memory_descriptor() -> int:
+def memory_descriptor(name: str) -> int:
+    """Return the descriptor of a new file in memory, or -1. Only for Linux."""
     import ctypes  # noqa: PLC0415 - conda-forge's Python, which bundles use, lacks os.memfd_create
 
     create = getattr(ctypes.CDLL(None), "memfd_create", None)
     close_on_exec = 1
-    return int(create(b"barnabas", close_on_exec)) if create else -1
+    return int(create(name.encode(), close_on_exec)) if create else -1

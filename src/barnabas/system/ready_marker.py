@@ -9,13 +9,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from barnabas.system.memory_file import memory_descriptor
+
 _NAME: Final = "barnabas-ready"
 
 
 def set_ready_marker(socket_path: str) -> None:
     """Mark this process as ready until it ends. `socket_path` is its admin socket, or "" without one."""
     if sys.platform == "linux":
-        os.write(os.memfd_create(_NAME), os.fsencode(socket_path))
+        os.write(memory_descriptor(_NAME), os.fsencode(socket_path))
 
 
 def read_ready_marker(process: Path) -> str | None:
