@@ -1,13 +1,16 @@
 """What verifying bytes from the disk costs: `python -m benchmarks.first_read`.
 
-A log is read twice after each restart of its broker, and only the first read verifies it.
+A log is read twice after a restart of its broker, and only the first read verifies it.
 """
 
 import argparse
 import os
 import socket
 import statistics
+import subprocess
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from barnabas.protocol.record_batch import iter_batches
@@ -67,12 +70,15 @@ def read_cpu_s(broker: BarnabasBroker, offsets: list[int]) -> float:
         return cpu_s(broker.pid) - before
 
 
-def measure(directory: Path, records: int, size_mib: int, rounds: int) -> list[str]:
+def measure(directory: Path, records: int, size_mib: int, rounds: int, mode: str = "auto") -> list[str]:
     """Return the medians of the first read, the second, their ratio, and a read from the disk."""
     firsts, seconds, colds = [], [], []
-    with BarnabasBroker(directory, overrides={"log.scrub.bytes.per.second": "0"}) as broker:
+    with BarnabasBroker(
+        directory, overrides={"log.scrub.bytes.per.second": "0", "fetch.mode": mode}
+    ) as broker:
         path, offsets = write_log(broker, records, size_mib * MIB)
         for _ in range(rounds):
+            broker.restart()
             evict(path)
             colds.append(read_cpu_s(broker, offsets))
             broker.restart()
@@ -85,6 +91,24 @@ def measure(directory: Path, records: int, size_mib: int, rounds: int) -> list[s
     return [first, second, f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", cold]
 
 
+@contextmanager
+def overlay(scratch: Path) -> Iterator[Path | None]:
+    """Mount an overlayfs, as a container without a volume has. Yield None if that is not permitted."""
+    lower, upper, work, merged = folders = [scratch / name for name in ("lower", "upper", "work", "merged")]
+    for folder in folders:
+        folder.mkdir()
+    options = f"lowerdir={lower},upperdir={upper},workdir={work}"
+    if subprocess.call(
+        ["mount", "-t", "overlay", "overlay", "-o", options, merged], stderr=subprocess.DEVNULL
+    ):
+        yield None
+        return
+    try:
+        yield merged
+    finally:
+        subprocess.check_call(["umount", merged])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=9, help="restarts for each case")
@@ -94,6 +118,12 @@ def main() -> None:
     for name, records in RECORDS_PER_BATCH.items():
         with tempfile.TemporaryDirectory() as scratch:
             rows.append([name, *measure(Path(scratch), records, options.mib, options.rounds)])
+    sizes = RECORDS_PER_BATCH["Batches of 16 kB"], options.mib, options.rounds
+    with tempfile.TemporaryDirectory() as scratch:
+        rows.append(["Batches of 16 kB, `fetch.mode=heap`", *measure(Path(scratch), *sizes, mode="heap")])
+    with tempfile.TemporaryDirectory() as scratch, overlay(Path(scratch)) as merged:
+        if merged is not None:
+            rows.append(["Batches of 16 kB, on overlayfs", *measure(merged, *sizes)])
     print(table(rows))
 
 

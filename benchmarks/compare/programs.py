@@ -222,7 +222,7 @@ PROGRAMS = {
         " 100 bytes. The figures are medians of the CPU time of all the broker's threads, with the range of"
         " the ratio in brackets. The last column also includes loading the log from the disk. Without the C"
         " extension, and on Windows, Python verifies each batch, which costs several times more for batches"
-        " of one record.",
+        " of one record. The row for overlayfs needs root.",
     ),
     "scrub": Program(
         title="Scrub",

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from benchmarks.compare.results import OURS, Results
 from benchmarks.compare.workloads import (
+    cold_reads,
     compaction,
     coordinators,
     lifecycle,
@@ -93,6 +94,11 @@ TARGETS = {
         ("compaction", case, "unit_cpu_ms"): Target(bound)
         for case, bound in zip(compaction.WORKLOAD.cases, (1.2, 1.5, 2.0), strict=True)
     },
+    **{
+        ("cold-reads", case, "reader_mb_per_s"): Target(1.0, at_least=True)
+        for case in (*cold_reads.REPLAYS, cold_reads.AGED_CASE)
+    },
+    **{("cold-reads", case, "p99_us"): Target(0.5) for case in cold_reads.REPLAYS},
     ("lifecycle", lifecycle.CASE, "idle_mb"): Target(35, unit=" MB"),
     ("lifecycle", lifecycle.CASE, "startup_s"): Target(0.1),
 }
