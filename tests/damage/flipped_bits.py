@@ -171,7 +171,7 @@ def choose_flip(folder: Path, target: str, truth: Truth, source: random.Random) 
 
 
 def is_unknowable(truth: Truth, number: int, byte: int, bit: int) -> bool:
-    """Whether a flip in a batch gives a log that Apache Kafka could have written, apart from derived files."""
+    """Whether a flip in a batch gives a log that Apache Kafka could have written."""
     content = bytearray(truth.batches[number])
     content[byte] ^= 1 << bit
     before = parse_header(truth.batches[number - 1]) if number else None

@@ -1,14 +1,17 @@
 """How a damaged replica is repaired, also when others are damaged or away (R26, R27)."""
 
 import errno
+import random
 
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in
+from barnabas.system.verified_bytes import VERIFIED_FOR_MS
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, Stage, values_of
@@ -30,6 +33,7 @@ from tests.damage.replicas import (
     stored,
     wait_until_healed,
 )
+from tests.support.efforts import seeds
 
 
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
@@ -744,3 +748,27 @@ def test_r27_a_new_follower_of_a_compacted_topic_does_not_copy_a_shifted_batch()
         stage.run_for(100)
         wait_until_healed(stage)
         assert stage.log_bytes(3, TOPIC) == stage.log_bytes(2, TOPIC)
+
+
+@pytest.mark.quick(cases=3)
+@pytest.mark.parametrize("seed", seeds(20, 300, 3000))
+def test_r27_a_follower_that_catches_up_copies_no_hole_and_no_flipped_header(seed):
+    source = random.Random(seed)
+    at = source.choice((7, 8, 11, 15, source.randrange(16), source.randrange(HEADER_BYTES)))
+    with filled((1, 2), replica_fetch_max_bytes=source.choice((1, 150, 1 << 20))) as stage:
+        stage.run_for(VERIFIED_FOR_MS)
+        flip(stage, 1, source.randrange(len(VALUES)), at=at, bit=1 << source.randrange(8))
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
+        stage.run_for(100)
+        wait_until_healed(stage)
+        assert stage.log_bytes(3, TOPIC) == stage.log_bytes(2, TOPIC)
+
+
+@pytest.mark.parametrize("fetch_bytes", [1, 1 << 20])
+def test_r27_a_new_follower_copies_the_gaps_of_a_topic_that_is_no_longer_compacted(fetch_bytes):
+    with compacted((1, 2), replica_fetch_max_bytes=fetch_bytes) as stage:
+        stage.ask(1, requests.set_config(2, TOPIC, "cleanup.policy", "delete"))
+        stage.run_until(lambda: not stage.replica(1).log.config.compact)
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
+        stage.wait_for_isr(1, 2, 3)
+        assert stage.values(3) == stage.values(1) != VALUES

@@ -11,6 +11,7 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.storage.log_damage import HOLE
 from barnabas.storage.repair.log_repair import LogRepair
 from barnabas.storage.segment_cache import SegmentCache
+from barnabas.system.region import FileSlice
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, values_of
@@ -174,7 +175,7 @@ def test_a_healthy_log_is_not_written_to():
 
 def test_a_slice_and_a_sync_in_flight_outlast_the_copy_and_the_copy_a_power_failure():
     machine, manager, log, whole = standalone()
-    in_flight, work = log.segments.active.slice(0, 100), log.begin_flush()
+    in_flight, work = FileSlice(log.segments.active.leased, 0, 100, log), log.begin_flush()
     assert not repair(machine, manager)
     log.finish_flush(work, work.try_run())
     assert in_flight.read() == whole[:100]

@@ -77,20 +77,36 @@ def test_a_repair_does_not_truncate_at_corruption_in_a_segment_that_a_swap_repla
     assert served(data) == list(range(5, 100))
 
 
-def test_a_corrupt_record_in_a_swap_file_is_repaired_and_the_replaced_segments_are_backed_up(swap):
+def remove_first_replaced(data):
+    """As compaction does next. From then on, it cannot be rolled back."""
+    segment(data, 0).unlink()
+
+
+@pytest.mark.parametrize("position", [0, 5 * BATCH_BYTES + 7, 6 * BATCH_BYTES - 8, 54 * BATCH_BYTES + 7])
+def test_a_corrupt_swap_file_is_rolled_back_while_the_segments_that_it_replaces_are_there(swap, position):
     data, body = swap.parent.parent, bytearray(swap.read_bytes())
-    replaced = [segment(data, base_offset).read_bytes() for base_offset in (0, 30)]
-    body[6 * BATCH_BYTES - 8 : 6 * BATCH_BYTES] = b"garbage!"
+    body[position] ^= 64
     swap.write_bytes(body)
-    assert doctor(data)[0] == 1
-    assert doctor(data, "--repair", "drop-batches")[0] == 0
-    assert served(data) == [offset for offset in range(5, 100) if offset != 10]
-    (backup,) = data.parent.glob("data.doctor-*")
-    assert [segment(backup, base_offset).read_bytes() for base_offset in (0, 30)] == replaced
+    assert problems(data) == []
+    assert served(data) == list(range(100))
+    assert not swap.exists()
+
+
+@pytest.mark.parametrize("offset", [60, 75, 99, 123, 2**40])
+def test_a_swap_files_wrong_last_offset_removes_no_later_segment(swap, offset):
+    data, body = swap.parent.parent, bytearray(swap.read_bytes())
+    remove_first_replaced(data)
+    body[54 * BATCH_BYTES : 54 * BATCH_BYTES + 8] = offset.to_bytes(8)
+    swap.write_bytes(body)
+    logs = {path: path.read_bytes() for path in swap.parent.glob("*.log*")}
+    assert ("log", str(swap)) in problems(data)
+    assert served(data) is None
+    assert {path: path.read_bytes() for path in swap.parent.glob("*.log*")} == logs
 
 
 def test_a_backup_with_a_complete_swap_file_is_sound_and_can_be_restored(swap, tmp_path):
     backup, restored = tmp_path / "backup", tmp_path / "restored"
+    remove_first_replaced(swap.parent.parent)
     assert run("backup", swap.parent.parent, backup)[0] == 0
     assert problems(backup) == []
     assert run("restore", backup, restored)[0] == 0
@@ -99,21 +115,11 @@ def test_a_backup_with_a_complete_swap_file_is_sound_and_can_be_restored(swap, t
 
 def test_a_repair_takes_the_segments_that_a_swap_replaces_off_a_backups_list(swap, tmp_path):
     backup = tmp_path / "backup"
+    remove_first_replaced(swap.parent.parent)
     assert run("backup", swap.parent.parent, backup)[0] == 0
     zero(backup, 70)
     assert doctor(backup, "--repair", "drop-batches")[0] == 0
     assert served(backup) == [offset for offset in range(5, 100) if offset != 70]
-
-
-def test_a_swap_file_that_keeps_its_log_from_opening_is_reported(swap):
-    data = swap.parent.parent
-    with swap.open("r+b") as file:
-        file.seek(5 * BATCH_BYTES)
-        file.write(bytes(BATCH_BYTES))
-    assert problems(data) == [("log", str(swap))]
-    assert served(data) is None
-    swap.unlink()
-    assert served(data) == list(range(100))
 
 
 @pytest.mark.parametrize("mode", ["drop-batches", "truncate"])

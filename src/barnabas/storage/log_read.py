@@ -37,7 +37,9 @@ def cut_slice(
         trace.cut = Cut(position, first_batch_size, end, max_bytes, limit, length)
     if length <= 0:
         return FetchDataInfo(place)
-    return FetchDataInfo(place, reader.slice(segment, position, length), limit < first_batch_size)
+    if limit < first_batch_size:  # a fetch drops it, so it is verified only if somebody reads it
+        return FetchDataInfo(place, reader.unverified_slice(segment, position, length), True)
+    return FetchDataInfo(place, reader.slice(segment, position, length))
 
 
 def aborted_transactions(

@@ -136,6 +136,10 @@ class VerifiedReader:
         records.guard = None if guarded is None else guarded.guard
         return records
 
+    def unverified_slice(self, segment: LogSegment, position: int, length: int) -> FileSlice:
+        """Return a slice without checking it now. Like any slice, it gives out no bytes before that."""
+        return FileSlice(segment.leased, position, length, self._log)
+
     def read_at(self, segment: LogSegment, position: int, length: int, check_bytes: int) -> Buffer:
         """Return the first `length` bytes of the batch at `position`. If need be, check `check_bytes`."""
         leased = segment.leased

@@ -326,7 +326,9 @@ class FakeWorkers:
     def run_workers(self) -> None:
         while self.waiting:
             work, done = self.waiting.pop(0)
+            before = len(self.operations)
             work()
+            self.operations[before:] = [f"worker's {what}" for what in self.operations[before:]]
             done(None)
 
 
@@ -344,7 +346,7 @@ def test_loading_reads_uncached_data_on_worker_threads_without_blocking_the_even
     while helpers.waiting:
         helpers.run_workers()
         toy.broker.settle()
-    assert "bring_in" in helpers.operations
+    assert "worker's stall" in helpers.operations
     assert "stall" not in helpers.operations
     assert not toy.runtime.is_loading
     assert [toy.read(key).reply for key in "abcdefgh"] == ["19" * 1000] * 8

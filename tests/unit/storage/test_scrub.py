@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import parse_header
 from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.storage.producer_state.states import AppendOrigin
@@ -193,3 +194,17 @@ def test_reading_asks_to_drop_a_piece_unless_all_of_it_was_cached(is_cached, tmp
     assert read_once(file, piece + 1, piece) == content[piece + 1 : 2 * piece + 1]
     dropped = [range(at, at + length) for at, length, what in advice if what == os.POSIX_FADV_DONTNEED]
     assert [piece in one and 2 * piece in one for one in dropped] == ([] if is_cached else [True])
+
+
+def test_a_fetch_that_finds_a_changed_transaction_index_fails_until_the_scrub_has_rebuilt_it():
+    machine, manager, log = with_transactions(Random(1))
+    expected = hidden_offsets(log)
+    segment = next(one for one in log.segments if len(one.transaction_index))
+    machine.disk.open(segment.path(".txnindex")).write_at(9, [b"\x55"])  # another producer id
+    segment.drop_indexes()
+    with pytest.raises(ApiError, match="has changed"):
+        hidden_offsets(log)
+    assert log.damage.has_corrupt_aborts
+    manager.scrub.check_aborts_soon(log)
+    manager.scrub.step(1 << 30)
+    assert hidden_offsets(log) == expected

@@ -76,7 +76,7 @@ class SegmentAborts:
 
 
 def stored_aborts(disk: Disk, path: str, crc: int | None = None) -> tuple[list[AbortedTransaction], bool]:
-    """Return the entries of an index file, which may be missing, and whether its format and `crc` are right."""
+    """Return the entries of an index file, which may be missing, and whether it is well-formed with `crc`."""
     size = disk.size(path) if disk.exists(path) else 0
     content = read_entries(disk, path) if 0 < size <= INDEX_BYTES_MAX else b""
     entries = list(ENTRY.iter_unpack(content[: len(content) - len(content) % ENTRY.size]))

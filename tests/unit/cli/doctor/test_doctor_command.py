@@ -486,6 +486,7 @@ def test_startup_keeps_the_gap_of_a_compaction_swap_that_a_repair_finished(data:
     body = first.read_bytes()
     *_, (last_batch, _) = iter_batches(body)
     first.with_suffix(".log.swap").write_bytes(body[:last_batch])
+    first.unlink()  # or the compaction would be rolled back
     for path in (data / CLEAN_SHUTDOWN_FILE, max((data / "t-0").glob("*.timeindex"))):
         path.unlink()
     (data / checkpoint_file.RECOVERY_POINT_FILE).write_text("junk")
