@@ -16,7 +16,7 @@ def batches(offsets) -> bytearray:
     return bytearray(b"".join(batch(base_offset=offset, partition_leader_epoch=0) for offset in offsets))
 
 
-def inquire(segments: list[bytearray], leader_start: int = 0, fetch=None) -> None:
+def inquire(segments: list[bytearray], claimed: int = 25, leader_start: int = 0, fetch=None) -> None:
     """Ask a leader that believes its batch headers, as Apache Kafka does."""
 
     def believing_fetch(offset, max_bytes):
@@ -32,10 +32,10 @@ def inquire(segments: list[bytearray], leader_start: int = 0, fetch=None) -> Non
 
     log = LogHarness(config=LogConfig(index_interval_bytes=3 * SIZE)).open()
     log.append_as_follower(batches(range(END)))
-    list(gap_inquiry.require_real_gap(log, leader_start, fetch or believing_fetch))
+    list(gap_inquiry.require_real_gap(log, claimed, leader_start, fetch or believing_fetch))
 
 
-@pytest.fixture(params=[1 << 18, 2 * SIZE, 2 * SIZE + 30], autouse=True)
+@pytest.fixture(params=[1 << 18, 1, 2 * SIZE, 2 * SIZE + 30], autouse=True)
 def fetch_bytes(request, monkeypatch):
     monkeypatch.setattr(gap_inquiry, "_FETCH_BYTES", request.param)
 
@@ -57,7 +57,16 @@ def test_r27_a_gap_that_the_leaders_lookup_has_made_is_refused(number, byte, bit
     content = batches(range(30))
     content[number * SIZE + byte] ^= bit
     with pytest.raises(ApiError, match=f"skips offset {END}"):
-        inquire([content, batches([30, 31])])
+        inquire([content, batches([30, 31])], END + 1 if byte == 7 else 30)
+
+
+def test_r27_a_gap_is_refused_if_the_leader_has_the_batch_that_its_index_has_skipped():
+    with pytest.raises(ApiError, match=f"skips offset {END}, but has {END}"):
+        inquire([batches(range(30))])
+
+
+def test_r27_a_gap_above_the_leaders_high_watermark_is_accepted():
+    assert inquire([]) is None
 
 
 def test_r27_a_gap_waits_for_the_leaders_response_unless_none_can_come():

@@ -31,7 +31,7 @@ SETTINGS = (
     "log.flush.interval.messages=1000000",
 )
 RUNS, BATCHES_PER_RUN, BATCHES_PER_SEGMENT = 3, 16, 13
-FETCH_BYTES = 700
+FETCH_BYTES = 700, 300, 1500
 MAX_TIMESTAMP = -3
 
 HEADER_FIELDS = {
@@ -225,7 +225,7 @@ class Readers:
     def read(self, topic: str, partition: int, truth: Truth, offset: int, **options: int) -> str:
         number, has_reconnected = truth.number_of(offset), False
         while number < len(truth.batches):
-            request = fetch_request(topic, offset, partition, FETCH_BYTES)
+            request = fetch_request(topic, offset, partition, FETCH_BYTES[offset % 3])
             request.max_wait_ms = 0
             for name, value in options.items():
                 setattr(request, name, value)

@@ -92,6 +92,11 @@ def test_a_corrupt_swap_file_is_rolled_back_while_the_segments_that_it_replaces_
     assert not swap.exists()
 
 
+def test_a_sound_swap_file_is_not_rolled_back_if_a_segment_that_it_replaces_is_missing(swap):
+    segment(data := swap.parent.parent, 30).unlink()
+    assert served(data) == list(range(5, 100))
+
+
 @pytest.mark.parametrize("offset", [60, 75, 99, 123, 2**40])
 def test_a_swap_files_wrong_last_offset_removes_no_later_segment(swap, offset):
     data, body = swap.parent.parent, bytearray(swap.read_bytes())

@@ -17,8 +17,12 @@ from barnabas.timing.steps import Steps
 _FETCH_BYTES: Final = 256 * 1024
 
 
-def require_real_gap(log: Log, leader_start: int, fetch: Callable[[int, int], Steps[bytes]]) -> Steps[None]:
-    """Return if the leader's log has no batch at the end offset of `log`.
+def require_real_gap(
+    log: Log, claimed_offset: int, leader_start: int, fetch: Callable[[int, int], Steps[bytes]]
+) -> Steps[None]:
+    """Return if the leader's log has nothing between the end of `log` and the batch at `claimed_offset`.
+
+    A leader that can never show its batches is believed, as Apache Kafka would, so that no follower is stuck.
 
     Args:
         fetch: returns the leader's records for (offset, max bytes), or raises ApiError.
@@ -26,32 +30,38 @@ def require_real_gap(log: Log, leader_start: int, fetch: Callable[[int, int], St
     Raises:
         ApiError: the leader's batches are corrupt, or it has not responded. The follower tries again.
     """
-    end = log.log_end_offset
+    end, max_bytes = log.log_end_offset, _FETCH_BYTES
     offset = max(_offset_before_lookup(log), leader_start)
     while offset < end:
         try:
-            records = yield from fetch(offset, _FETCH_BYTES)
+            records = yield from fetch(offset, max_bytes)
         except ApiError as error:
             if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                return  # it will never respond, so the gap is taken as Apache Kafka would
+                return
             raise
         if not records:
-            raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE, f"the leader cannot show yet what precedes {end}")
+            return  # they are above the high watermark, which may be waiting for this follower
         verifier, last_base = Verifier(reader_of(records), len(records)), None
         for _, header, _ in verifier.batches():
             if verifier.next_offset > end:
-                return
+                if header[0] == claimed_offset:
+                    return
+                raise ApiError(
+                    ErrorCode.CORRUPT_MESSAGE, f"the leader skips offset {end}, but has {header[0]}"
+                )
             last_base = header[0]
         flaw = verifier.flaw
-        if flaw is not None and (last_base is None or flaw.fault is not Fault.CUT):
-            raise ApiError(
-                ErrorCode.CORRUPT_MESSAGE,
-                f"the leader skips offset {end}, and its log has {flaw.what} before that",
-            )
-        assert last_base is not None
+        if last_base is None or (flaw is not None and flaw.fault is not Fault.CUT):
+            what = f"the leader skips offset {end}, and its log has {flaw and flaw.what} before that"
+            raise ApiError(ErrorCode.CORRUPT_MESSAGE, what)
         # Responses overlap by a batch, so that no lookup can skip what follows it.
-        is_cut = flaw is not None or len(records) >= _FETCH_BYTES
-        offset = last_base if is_cut and last_base > offset else verifier.next_offset
+        is_full = len(records) >= max_bytes
+        if last_base > offset and (is_full or flaw is not None):
+            offset = last_base
+        elif is_full:
+            max_bytes = 2 * len(records)
+        else:
+            offset = verifier.next_offset
 
 
 def _offset_before_lookup(log: Log) -> int:

@@ -394,7 +394,7 @@ class ReplicaFetcher:
         offset, name = parse_header(claimed).base_offset, (one.partition.topic, one.key[1])
         fetch = partial(fetch_range, self._send, one.key[0], name)
         if not one.partition.log.config.compact:
-            yield from require_real_gap(one.partition.log, one.leader_start, fetch)
+            yield from require_real_gap(one.partition.log, offset, one.leader_start, fetch)
         try:
             found = yield from fetch(offset, 1)
             is_wrong = len(found) >= HEADER_BYTES and found[:HEADER_BYTES] != claimed[:HEADER_BYTES]

@@ -7,7 +7,7 @@ from barnabas.storage.verified_reader import OwnChecks
 
 @dataclass(slots=True)
 class ReadAttempt:
-    """The default may block on the disk, as the read after a wakeup does.
+    """The default may block on the disk.
 
     Attributes:
         deferrals_left: how often the read may still raise ColdReadError. Its caller counts that down.

@@ -316,7 +316,9 @@ class FetchService:
 
     def _woken(self, parked: DelayedFetch, requests: Sequence[FetchPartition], reason: FetchReason) -> _Fetch:
         removals = self._partitions.removals
-        fetch = _Fetch(parked.params, requests, parked.respond, parked.owner, removals, ReadAttempt())
+        # Its records may be old, as when a long transaction has ended.
+        attempt = ReadAttempt() if reason is FetchReason.SHUTDOWN else self.reader.first_attempt()
+        fetch = _Fetch(parked.params, requests, parked.respond, parked.owner, removals, attempt)
         fetch.reason, fetch.parked_us = reason, parked.parked_us
         return fetch
 

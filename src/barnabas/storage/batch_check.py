@@ -51,11 +51,16 @@ class CheckRequest:
 
 
 class Corruption(NamedTuple):
-    """Bytes that are no sound batch. `offset` follows the batches before them."""
+    """Bytes that are no sound batch. `offset` follows the batches before them.
+
+    Attributes:
+        wanted_base: the base offset of the wanted batch, if it is certain that these bytes are that batch.
+    """
 
     offset: int
     position: int
     what: str
+    wanted_base: int | None = None
 
 
 @dataclass(slots=True)
@@ -90,23 +95,30 @@ class _Check:
             file.read_at, request.size, limit=request.limit, epochs=request.epochs, piece_bytes=_READ_BYTES
         )
         self._checksums, self._guarded_bytes = array("I"), 0
-        self._span_start = next(filter(None, map(self._start_at, request.indexed)), request.known)
-        self._verifier.next_offset, self._verifier.position = self._span_start
+        self._span_start = request.known
+        if not any(map(self._begins_at, request.indexed)):
+            self._begin_span(request.known.offset, request.known)
 
-    def _start_at(self, entry: Place) -> Place | None:
-        """Return where an index entry lets the check begin, or None if its batch does not confirm it."""
+    def _begin_span(self, due: int, start: Place) -> None:
+        """Go on at a batch. If it is above the offset that is due, the batch after it must vouch for it."""
+        self._verifier.next_offset, self._verifier.position, self._span_start = due, start.position, start
+
+    def _begins_at(self, entry: Place) -> bool:
+        """Begin at an index entry and return True, unless the batches there do not confirm it."""
         verifier, wanted = self._verifier, self._request.wanted
         head = verifier.head_at(entry.position)
         if head is not None and head.last_offset == entry.offset:
-            return Place(head.base_offset, entry.position)
+            self._begin_span(head.base_offset, Place(head.base_offset, entry.position))
+            return True
         # Before version 4, Apache Kafka gave several batches one entry. The next batch can confirm this one.
         following = head and verifier.head_at(head.position + head.size)
         if head is None or following is None or following.base_offset <= head.last_offset:
-            return None
+            return False
         is_before = following.base_offset <= wanted.offset and following.position <= wanted.position
         if is_before and is_sound(verifier.read, head.position, verifier.size):
-            return Place(following.base_offset, following.position)
-        return None
+            self._begin_span(head.last_offset + 1, Place(following.base_offset, following.position))
+            return True
+        return False
 
     def run(self) -> CheckResult:
         verifier, result = self._verifier, self._result
@@ -166,9 +178,20 @@ class _Check:
                 verifier.epochs, verifier.flaw, self._result.epochs_fit = (), None, False
                 return False
         what = f"{flaw.what} at byte {verifier.position}"
-        self._result.corruptions.append(Corruption(flaw.offset, verifier.position, what))
+        self._result.corruptions.append(Corruption(flaw.offset, verifier.position, what, self._wanted_base()))
         self._end_span()
         return True
+
+    def _wanted_base(self) -> int | None:
+        verifier, wanted = self._verifier, self._request.wanted.offset
+        head = verifier.head_at(verifier.position)
+        if verifier.next_offset == wanted:
+            return wanted
+        if head is None or head.base_offset < verifier.next_offset or head.last_offset < wanted:
+            return None
+        following = verifier.head_at(end := head.position + head.size)
+        next_base = verifier.limit if end == verifier.size else following and following.base_offset
+        return head.base_offset if next_base is not None and next_base > head.last_offset else None
 
     def _resume_after_corruption(self) -> bool:
         """Go on after a corrupt batch, if the next one shows that the corrupt one is not the wanted one."""
@@ -178,7 +201,7 @@ class _Check:
         following = verifier.head_at(position) if position <= wanted.position else None
         if following is None or not verifier.next_offset < following.base_offset <= wanted.offset:
             return False
-        verifier.next_offset, verifier.position = self._span_start = Place(following.base_offset, position)
+        self._begin_span(verifier.next_offset, Place(following.base_offset, position))
         return is_sound(verifier.read, position, verifier.size)
 
     def _end_span(self) -> None:

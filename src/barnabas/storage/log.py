@@ -444,7 +444,7 @@ class Log:
         try:
             found = VerifiedReader(self).find(offset)
         except CorruptRangeError as error:
-            if error.corruption.offset != offset:
+            if error.corruption.wanted_base is None:
                 raise
             # A bound may lie at a corrupt batch, and the batches before it are still served.
             return LogOffsetMetadata(offset, error.segment.base_offset, error.corruption.position)

@@ -6,7 +6,7 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.read_trace import Cut, LogTrace
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segments import Segments
-from barnabas.storage.verified_reader import VerifiedReader
+from barnabas.storage.verified_reader import VerifiedReader, offset_beyond
 
 
 def end_position(segment: LogSegment, bound: LogOffsetMetadata) -> int | None:
@@ -58,10 +58,10 @@ def aborted_transactions(
     found: list[AbortedTransaction] = []
     offset_metadata = data.offset_metadata
     end = offset_metadata.position_in_segment + data.size
-    upper = segment.index_at_position(end, may_wait).offset_at_or_after(end)
-    if upper is None:
-        higher = segments.higher(segment.base_offset)
-        upper = higher.base_offset if higher is not None else log_end_offset
+    higher = segments.higher(segment.base_offset)
+    upper = higher.base_offset if higher is not None else log_end_offset
+    if entry := segment.index_at_position(end, may_wait).entry_at_or_after(end):
+        upper = min(upper, offset_beyond(segment, end, *entry))
     current: LogSegment | None = segment
     while current is not None:
         if not may_wait:

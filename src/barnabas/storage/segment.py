@@ -17,7 +17,7 @@ from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage import batch_scan
-from barnabas.storage.batch_check import Place
+from barnabas.storage.batch_check import CheckResult, Place
 from barnabas.storage.indexes import cold_indexes
 from barnabas.storage.indexes.index_pages import BY_OFFSET, BY_POSITION, IndexPages, ReadAt, has_pages
 from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex, last_entry_fits
@@ -61,7 +61,9 @@ class LogSegment:
         first_timestamp: the first batch's max timestamp, from which segment.ms counts. None until read.
         index_grew: entries may have been added since the indexes were last found to have room.
         indexes_rebuilt: they were rebuilt from the batches, so a failed lookup is not their fault.
-        verified: the bytes that may be served (F48). Closing the file does not change them.
+        verified: the bytes that may be served (F48). Closing the file does not change them. A copy of the
+            file gets its own, while slices keep those of the original.
+        failed_check: a check that found corruption, until the read that waited for it has taken it.
         aborts_crc: what the file of the transaction index must have when it is loaded; None if unknown.
         is_age_confirmed: `max_timestamp` comes from the batches, or a verified batch has confirmed it.
     """
@@ -85,6 +87,7 @@ class LogSegment:
         "bytes_since_index_entry",
         "created_ms",
         "directory",
+        "failed_check",
         "first_timestamp",
         "index_grew",
         "index_interval_bytes",
@@ -114,6 +117,7 @@ class LogSegment:
         self.base_offset = base_offset
         self.size = 0
         self.verified = VerifiedBytes(clock)
+        self.failed_check: tuple[Place, int, CheckResult] | None = None  # with its generation
         self.aborts_crc: int | None = None
         self.is_age_confirmed = False
         self.created_ms = created_ms
@@ -182,7 +186,7 @@ class LogSegment:
             self.abandon()  # or the rename would try to reopen a suspended file
         self._disk.rename(copy_path, path)
         self.abandon()
-        self.verified.forget()
+        self.verified = VerifiedBytes(self.verified.clock)
         for index in (self._offset_index, self._time_index, self._transaction_index):
             if index is not None:
                 index.mark_unwritten()  # its file may be removed too
@@ -387,7 +391,7 @@ class LogSegment:
         self._cache.closed(self)
         self.close_file()
         self.directory = directory
-        self.verified.forget()
+        self.verified = VerifiedBytes(self.verified.clock)
 
     def _forget_recent(self) -> None:
         self._recent_floor = _NOTHING_RECENT  # the last offset before the cached batches

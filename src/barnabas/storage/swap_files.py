@@ -11,6 +11,7 @@ the compaction is rolled back if the old segments are all there and sound: that 
 
 import errno
 import os
+from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
@@ -113,13 +114,13 @@ def pending_swaps(disk: Disk, path: str, names: Sequence[str]) -> PendingSwaps:
                 incomplete.append(name)
             else:
                 renamed[name.removesuffix(SWAP_SUFFIX)] = name
-    bases = [int(name[:OFFSET_DIGITS]) for name in names if _is_log(name)]
+    bases = sorted(int(name[:OFFSET_DIGITS]) for name in names if _is_log(name))
     swaps = [_read_swap(disk, path, name, bases) for final, name in renamed.items() if _is_log(final)]
-    replaced = {base for swap in swaps for base in swap.replaced}
     corrupt = next((swap for swap in swaps if swap.flaw), None)
-    # The old segments go in offset order, so they are all there as long as the first one is.
     has_old = bool(swaps) and min(swap.base_offset for swap in swaps) in bases
-    if has_old and (corrupt or all(_is_sound(disk, path, base, bases) for base in replaced)):
+    if has_old and all(
+        _holds_up_to(disk, path, *one, bases) for swap in swaps for one in swap.sources.items()
+    ):
         return PendingSwaps(path=path, deleted=deleted, incomplete=[*_logs_last(renamed), *incomplete])
     if corrupt is not None:
         return PendingSwaps(path=path, corrupt=(corrupt.name, f"{path}/{corrupt.name} has {corrupt.flaw}"))
@@ -144,20 +145,26 @@ def _logs_last(renamed: Mapping[str, str]) -> list[str]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Swap:
-    """A verified `.swap` segment, and the base offsets of the old segments in its offset range."""
+    """A verified `.swap` segment.
+
+    Attributes:
+        sources: for each old segment in its offset range, the offset after the last batch that came from it.
+    """
 
     name: str
     base_offset: int
     end_offset: int
-    replaced: Sequence[int]
+    sources: Mapping[int, int]
     flaw: str | None
 
 
 def _read_swap(disk: Disk, path: str, name: str, bases: Sequence[int]) -> _Swap:
-    base_offset, last = int(name[:OFFSET_DIGITS]), b""
+    base_offset, last, ends = int(name[:OFFSET_DIGITS]), b"", dict[int, int]()
     with closing(disk.open_readonly(f"{path}/{name}")) as file:
         verifier = Verifier(file.read_at, file.size(), next_offset=base_offset)
-        for _, _, batch in verifier.batches():
+        for _, header, batch in verifier.batches():
+            if at := bisect_right(bases, header[0]):
+                ends[bases[at - 1]] = verifier.next_offset
             if verifier.position == verifier.size:
                 last = bytes(batch)
     end = max(verifier.next_offset, base_offset + 1)
@@ -166,7 +173,9 @@ def _read_swap(disk: Disk, path: str, name: str, bases: Sequence[int]) -> _Swap:
     # No neighbour vouches for the offset of the last batch, and that decides which segments go.
     if last and replaced and replaced[-1] > base_offset and _is_foreign(disk, path, replaced[-1], last):
         flaw = f"a last batch that is not from the segment of its offset {parse_header(last).base_offset}"
-    return _Swap(name=name, base_offset=base_offset, end_offset=end, replaced=replaced, flaw=flaw)
+        replaced.pop()
+    sources = {base: ends.get(base, base) for base in replaced}
+    return _Swap(name=name, base_offset=base_offset, end_offset=end, sources=sources, flaw=flaw)
 
 
 def _is_foreign(disk: Disk, path: str, base_offset: int, compacted: bytes) -> bool:
@@ -190,12 +199,13 @@ def _is_foreign(disk: Disk, path: str, base_offset: int, compacted: bytes) -> bo
     return False
 
 
-def _is_sound(disk: Disk, path: str, base_offset: int, bases: Sequence[int]) -> bool:
+def _holds_up_to(disk: Disk, path: str, base_offset: int, end_offset: int, bases: Sequence[int]) -> bool:
+    """Whether an old segment is sound, and ends late enough to show that the next one is not missing."""
     limit = min((base for base in bases if base > base_offset), default=NO_LIMIT)
     with closing(disk.open_readonly(file_stem(path, base_offset) + LOG_SUFFIX)) as file:
         verifier = Verifier(file.read_at, file.size(), next_offset=base_offset, limit=limit)
         verifier.pass_over(file, verifier.size)
-    return verifier.flaw is None
+    return verifier.flaw is None and verifier.next_offset >= end_offset
 
 
 class _Preview:

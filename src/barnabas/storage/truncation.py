@@ -100,9 +100,9 @@ class LogTruncation:
             found = VerifiedReader(log).find_in(last, offset)
             end = offset if found is None else min(offset, last.base_offset_at(found[0]))
         except CorruptRangeError as error:
-            if error.corruption.offset != offset:
+            if (base_offset := error.corruption.wanted_base) is None:
                 raise
-            found, end = (error.corruption.position, 0), offset  # the corrupt batch is the first to go
+            found, end = (error.corruption.position, 0), min(offset, base_offset)  # it is the first to go
         log.durability.lower(end)
         log.durability.names_unsynced = log.durability.is_cut_unsynced = True
         if later := log.segments.at_or_above(last.base_offset + 1):

@@ -17,7 +17,9 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_check import CheckRequest, CheckResult, Corruption, Place, check_batches
+from barnabas.storage.batch_scan import parse_head
 from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.read_trace import LogTrace
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
@@ -37,7 +39,7 @@ CHECKED_ON_LOOP_BYTES_MAX: Final = 128 * 1024
 """Checking this many cached bytes at a segment's end takes less time than a handoff to a worker thread."""
 
 CHECKED_AT_ONCE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Limits a check that cannot be deferred, because the fetch was parked or has no tries left."""
+"""Limits a check that cannot be deferred, because there are no worker threads or no tries left."""
 
 _PROBED_BYTES: Final = 1024 * 1024
 
@@ -155,7 +157,7 @@ class VerifiedReader:
         start = position if span is None else max(position, span.end)
         index = None if start > position else segment.index_at_position(position + 1, self._may_wait)
         check = BatchCheck(self._log, segment, Place(NO_LIMIT, start), position + length - start, index)
-        result = self._run(check)
+        result = self._run(segment, check)
         end = result.spans[-1].end if result.found else start
         if end == position:
             lost = Corruption(segment.base_offset, position, f"no batch at byte {position}")
@@ -169,12 +171,16 @@ class VerifiedReader:
             index = segment.index_at_offset(offset, self._may_wait)
             own_place = None if own is None else (own, key)
             check = BatchCheck(self._log, segment, Place(offset, NO_LIMIT), length, index, own_place)
-            result = self._run(check)
+            result = self._run(segment, check)
         if own is not None:
             self._guarded = result
         return result
 
-    def _run(self, check: BatchCheck) -> CheckResult:
+    def _run(self, segment: LogSegment, check: BatchCheck) -> CheckResult:
+        failed, key = segment.failed_check, (check.request.wanted, segment.verified.generation)
+        if failed is not None and failed[:2] == key and self._own_checks is None:
+            segment.failed_check = None
+            return failed[2]
         if not (self._may_wait or check.is_quick()):
             raise ColdReadError(check)
         check.request.length = min(check.request.length, CHECKED_AT_ONCE_BYTES_MAX)
@@ -189,6 +195,21 @@ def _read_cached(leased: LeasedFile, position: int, length: int) -> Buffer:
     return content
 
 
+def offset_beyond(segment: LogSegment, end: int, indexed_offset: int, indexed_position: int) -> int:
+    """Return an offset above the batches that begin before position `end`, or NO_LIMIT.
+
+    It is that of an index entry from `end` on, if a verified batch confirms the entry.
+    """
+    span = segment.verified.at_position(end - 1)
+    if span is None or span.end < end:
+        return NO_LIMIT
+    if end <= indexed_position <= min(span.end, segment.size) - HEADER_BYTES:
+        header = segment.leased.try_read_at(indexed_position, HEADER_BYTES)
+        if header and (head := parse_head(header, 0, 0)) and head.last_offset == indexed_offset:
+            return indexed_offset
+    return span.next_offset
+
+
 class BatchCheck(FileLoad):
     """Loads and verifies a part of a segment, then records what may be trusted and reports corruption.
 
@@ -199,7 +220,7 @@ class BatchCheck(FileLoad):
         leased: the file, if it may no longer be the one that the segment has open.
     """
 
-    __slots__ = ("_generation", "_log", "_own", "_segment", "_until_ms", "request", "result")
+    __slots__ = ("_generation", "_log", "_own", "_segment", "_until_ms", "_verified", "request", "result")
 
     def __init__(  # noqa: PLR0917 - only this module creates it
         self,
@@ -213,7 +234,9 @@ class BatchCheck(FileLoad):
     ) -> None:
         self._log, self._segment, self._own = log, segment, own
         self.result = CheckResult()
-        leased, verified = leased or segment.leased, segment.verified
+        leased = leased or segment.leased
+        assert leased.verified is not None
+        verified = self._verified = leased.verified
         known = segment.recent_place(wanted) or Place(segment.base_offset, 0)
         by_offset = wanted.offset != NO_LIMIT
         span = verified.at_offset(wanted.offset) if by_offset else verified.at_position(wanted.position)
@@ -222,7 +245,7 @@ class BatchCheck(FileLoad):
         entries = map(Place._make, index.entries_before(*wanted) if index else ())
         self.request = CheckRequest(
             wanted=wanted,
-            length=length if own else max(length, CHECKED_BYTES_MIN),
+            length=max(length, CHECKED_BYTES_MIN) if length and own is None else length,
             known=known,
             indexed=[entry for entry in entries if entry.position > known.position],
             size=segment.size,
@@ -241,7 +264,9 @@ class BatchCheck(FileLoad):
         self._until_ms = verified.clock.monotonic_ms() + VERIFIED_FOR_MS
 
     def _is_in_log(self) -> bool:
-        return self._log.segments.floor(self._segment.base_offset) is self._segment
+        """Whether the log still has this segment, and in this file."""
+        segment = self._segment
+        return self._log.segments.floor(segment.base_offset) is segment and segment.verified is self._verified
 
     def _add_neighbours(self) -> None:
         log, base_offset = self._log, self._segment.base_offset
@@ -252,10 +277,8 @@ class BatchCheck(FileLoad):
             self.request.epochs = epochs[max(first, 0) :]
 
     def is_quick(self) -> bool:
-        """Whether it is small and cached, or begins with a corrupt batch that a worker has just loaded."""
+        """Whether it is small and cached."""
         left = self.request.size - self.position
-        if self._own is None and self.position == self._segment.verified.flaw_at:
-            return True
         return left <= 0 or (
             left <= CHECKED_ON_LOOP_BYTES_MAX and self.leased.file.is_cached(self.position, left)
         )
@@ -266,7 +289,7 @@ class BatchCheck(FileLoad):
 
     def finish(self, *, on_worker: bool) -> None:
         log, segment, result = self._log, self._segment, self.result
-        verified, counts = segment.verified, segment.check_counts
+        verified, counts = self._verified, segment.check_counts
         counts.checked_bytes += self.loaded_bytes
         counts.on_helper_bytes += self.loaded_bytes if on_worker else 0
         if self._own is not None:
@@ -276,7 +299,7 @@ class BatchCheck(FileLoad):
         if self._is_in_log() and cuts == log.durability.cuts and (is_current or self._own is not None):
             if not result.epochs_fit:
                 log.doubt_epochs()
-            for _, position, what in result.corruptions:
+            for _, position, what, _ in result.corruptions:
                 at = segment.base_offset, position
                 counts.damaged += log.report_damage(f"{segment.path(LOG_SUFFIX)}: {what}", at=at)
         if is_current:
@@ -284,6 +307,8 @@ class BatchCheck(FileLoad):
                 verified.add(span._replace(until_ms=self._until_ms), verified.generation)
             if result.corruptions:
                 verified.flaw_at = result.corruptions[-1].position
+                if on_worker and result.hides_wanted and self._is_in_log():
+                    segment.failed_check = self.request.wanted, verified.generation, result
             elif any(span.start <= verified.flaw_at < span.end for span in result.spans):
                 verified.flaw_at = -1
 
@@ -295,8 +320,10 @@ class _SliceCheck(BatchCheck):
 
     def run(self) -> None:
         super().run()
-        result, wanted = self.result, self.request.wanted
-        if result.found is None or result.spans[-1].end < wanted.position + self.length:
+        result, start = self.result, self.request.wanted.position
+        sound_to = result.spans[-1].end if result.found else start
+        # After a truncation, the sender finds the end of the file (R13).
+        if sound_to < min(start + self.length, self.leased.file.size()):
             what = result.corruptions[-1].what if result.corruptions else "the segment was truncated"
             raise OSError(errno.EBADMSG, what, self.leased.file.path)
 

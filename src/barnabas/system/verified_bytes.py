@@ -46,7 +46,7 @@ class VerifiedBytes:
         appended: the newest appends, as a span without an end, so that an append need not update it.
         renew_ms: from this time on, an append must call `begin_appends`.
         generation: rises with `forget`. A check that began in an earlier one proves nothing.
-        flaw_at: the position at which the last check found corruption, or -1.
+        flaw_at: the position at which the last check found corruption, or -1. Read-ahead stops there.
     """
 
     __slots__ = ("_spans", "appended", "clock", "flaw_at", "generation", "renew_ms")
@@ -138,4 +138,4 @@ class VerifiedBytes:
     def forget(self) -> None:
         """Trust nothing any more: a read has missed the page cache, or the file has changed."""
         self.generation += 1
-        self.appended, self.renew_ms = _NO_APPENDS, 0
+        self.appended, self.renew_ms, self.flaw_at = _NO_APPENDS, 0, -1

@@ -27,8 +27,9 @@ class _MemoryFile:
         self.content = content
         self.closed = False
 
-    def read_at(self, position: int, length: int) -> bytes:
-        return self.content[position : position + length]
+    def try_read_into(self, position: int, buffer: memoryview) -> int:
+        buffer[:] = self.content[position : position + len(buffer)]
+        return len(buffer)
 
     def close(self) -> None:
         self.closed = True

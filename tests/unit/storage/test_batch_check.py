@@ -131,6 +131,14 @@ def test_an_index_entry_for_several_batches_is_confirmed_by_the_next_batch() -> 
     assert (result.spans[0].start, result.found[0]) == (positions[2], positions[4])
 
 
+def test_the_batch_that_confirms_an_index_entry_needs_a_neighbour_for_its_own_offset() -> None:
+    _, positions, content = sound()
+    moved = bytearray(content)
+    struct.pack_into(">q", moved, positions[2], OFFSETS[4])
+    result = check(make_file(bytes(moved))[0], OFFSETS[4], 1, indexed=[Place(OFFSETS[4] - 1, positions[1])])
+    assert (result.found[0], good_end(result)) == (positions[4], positions[2])
+
+
 def test_a_corrupt_batch_is_skipped_only_if_the_next_one_shows_that_it_is_not_wanted() -> None:
     _, positions, content = sound()
     lost = bytearray(content)

@@ -246,10 +246,9 @@ def test_f17_aborted_transactions_are_listed_up_to_the_index_entry_after_the_sli
     assert [(entry.producer_id, entry.first_offset) for entry in everything] == [(21, 3), (23, 9), (25, 15)]
     data = log.read(3, end, 1, min_one_message=True, include_aborted=True)
     # The list is bounded by the next index entry after the slice, so it may include later aborts.
-    upper = log.segments.active.offset_index.offset_at_or_after(
+    upper, _ = log.segments.active.offset_index.entry_at_or_after(
         data.offset_metadata.position_in_segment + data.size
     )
-    assert upper is not None
     assert data.aborted_transactions == [entry for entry in everything if entry.first_offset < upper]
     assert [
         entry.producer_id

@@ -45,7 +45,7 @@ def test_lookups_in_index_pages_match_those_in_the_whole_index(batches):
         assert segment.index_at_offset(offset).lookup(offset) == whole.lookup(offset)
     for position in rng.sample(range(segment.size + 2), segment.size + 2):
         page = segment.index_at_position(position)
-        assert page.offset_at_or_after(position) == whole.offset_at_or_after(position)
+        assert page.entry_at_or_after(position) == whole.entry_at_or_after(position)
         assert page.position_before(position) == whole.position_before(position)
     assert segment.held_index_bytes <= index_pages.PAGES_MAX * 5 * 8
     assert not segment.is_loaded

@@ -61,8 +61,8 @@ class OffsetIndex(SparseIndex):
         stop = min(stop, bisect_right(self._positions, position))
         return [self.entry(number) for number in (stop - 1, stop - 2) if number >= 0]
 
-    def offset_at_or_after(self, position: int) -> int | None:
-        """Return the offset of the first entry whose position is at least `position` (F17), or None.
+    def entry_at_or_after(self, position: int) -> tuple[int, int] | None:
+        """Return (offset, position) of the first entry whose position is at least `position` (F17), or None.
 
         As in Kafka, a first entry exactly at `position` is skipped. That can only widen the range that the
         result bounds.
@@ -70,7 +70,7 @@ class OffsetIndex(SparseIndex):
         at = bisect_left(self._positions, position)
         if at == 0 and self._positions and self._positions[0] == position:
             at = 1
-        return self.base_offset + self._offsets[at] if at < len(self._positions) else None
+        return self.entry(at) if at < len(self._positions) else None
 
     def position_before(self, position: int) -> int:
         """Return the largest indexed file position below `position`; 0 if there is none."""

@@ -195,6 +195,7 @@ class LogRepair:
                     else:
                         record.repairs += 1
                         segment.indexes_rebuilt, segment.first_timestamp = False, None
+                        segment.verified.forget()
                         self._logs.damaged.note_repair(known)
                         self._manager.scrub.check_soon(known, base_offset, again=True)
         if self._logs.logs.get(key) is not known or known.durability.cuts != cuts:

@@ -47,7 +47,7 @@ def test_offset_index_bytes_lookups_and_truncation_match_a_sorted_list(
             # Kafka's search does not stop at a first entry that fits exactly.
             places = [100 * (n + 1) - (n == 0) for n in range(len(offsets))]
             behind = [BASE + o for o, place in zip(offsets, places, strict=True) if place >= position]
-            assert known.offset_at_or_after(position) == (behind[0] if behind else None)
+            assert (known.entry_at_or_after(position) or (None,))[0] == (behind[0] if behind else None)
         known.truncate_to(BASE + cut)
         assert [known.entry(n)[0] for n in range(len(known))] == [BASE + o for o in offsets if o < cut]
         known.write(disk, path)

@@ -224,7 +224,8 @@ def _report_swaps(target: PartitionToExamine, report: PartitionReport, survey: D
         name, error = survey.swaps.corrupt
         cause = (
             f"startup cannot finish this compaction: {error}; move the file away if the segments that it "
-            f"replaces are still there, and otherwise rename it to {name.removesuffix(SWAP_SUFFIX)}"
+            "replaces are still there, and take the suffix .deleted off those that have it; "
+            f"otherwise rename it to {name.removesuffix(SWAP_SUFFIX)}"
         )
         report.add(damage("log", f"{target.path}/{name}", cause))
         return
