@@ -14,8 +14,9 @@ from pathlib import Path
 
 from barnabas.base.clock import SystemClock
 from barnabas.config.settings import load_settings
+from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages as m
-from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
+from barnabas.protocol.record_batch import HEADER, iter_batches, parse_header, parse_records
 from barnabas.replica.fetch import DEBUGGING_REPLICA_ID
 from barnabas.server.broker import Broker
 from harness.threaded_broker import ThreadedBroker
@@ -122,6 +123,13 @@ def fill(data: Path, partitions: int, source: random.Random) -> dict[str, Truth]
         )
         broker.start()
         hosted = broker._replicas.partitions.by_name
+        elections = [
+            m.PartitionChangeRecord(partition_id=number, topic_id=hosted[topic, 0].topic_id, leader=1)
+            for topic in TOPICS
+            for number in range(partitions)
+        ]
+        for _ in range(2):
+            broker._role.controller.commit([VersionedRecord(change, 0) for change in elections])
         for topic, truth in truths.items():
             first = len(truth.batches)
             batches = truth.extend(hosted[topic, 0].leader_epoch)
@@ -132,6 +140,7 @@ def fill(data: Path, partitions: int, source: random.Random) -> dict[str, Truth]
                     log.append_as_follower(content)
         broker.stop()
         assert broker.run()
+    assert len({parse_header(one).partition_leader_epoch for one in truths["plain"].batches}) == RUNS
     return truths
 
 
@@ -148,7 +157,7 @@ class Flip:
             os.pwrite(file.fileno(), bytes([byte ^ 1 << self.bit]), self.position)
 
 
-def choose_flip(folder: Path, target: str, truth: Truth, source: random.Random) -> Flip:
+def choose_flip(folder: Path, target: str, truth: Truth, source: random.Random, *, is_stopped: bool) -> Flip:
     files = sorted(path for path in folder.iterdir() if path.stat().st_size)
     if target in (*INDEXES, "other file"):
         is_other = target not in INDEXES
@@ -166,25 +175,27 @@ def choose_flip(folder: Path, target: str, truth: Truth, source: random.Random) 
         start, end = HEADER_FIELDS.get(target, (61, header.size_bytes))
         # Half of the flips are in a field's lowest byte, where the wrong value is the most plausible.
         byte, bit = source.choice((end - 1, source.randrange(start, end))), source.randrange(8)
-        if not is_unknowable(truth, truth.number_of(header.base_offset), byte, bit):
+        if not is_unknowable(truth, truth.number_of(header.base_offset), byte, bit, is_stopped):
             return Flip(target, path, position + byte, bit)
 
 
-def is_unknowable(truth: Truth, number: int, byte: int, bit: int) -> bool:
+def is_unknowable(truth: Truth, number: int, byte: int, bit: int, is_stopped: bool) -> bool:
     """Whether a flip in a batch gives a log that Apache Kafka could have written."""
     content = bytearray(truth.batches[number])
     content[byte] ^= 1 << bit
     before = parse_header(truth.batches[number - 1]) if number else None
     after = parse_header(truth.batches[number + 1]) if number + 1 < len(truth.batches) else None
+    true, wrong = parse_header(truth.batches[number]), HEADER.unpack_from(content)
+    due = before.next_offset if before else 0
+    # After a restart, only a checkpoint speaks for the log's last batch, and that could be wrong instead.
+    is_open_ended = after is None and is_stopped
     if byte < 8:  # it stays within a gap that compaction has left
-        base, count = int.from_bytes(content[:8]), parse_header(truth.batches[number]).last_offset_delta + 1
-        return (
-            (before.next_offset if before else 0)
-            <= base
-            <= (after.base_offset if after else truth.end_offset) - count
-        )
-    if 12 <= byte < 16 and before and after:  # it stays between the different epochs of its neighbours
-        return before.partition_leader_epoch <= int.from_bytes(content[12:16]) <= after.partition_leader_epoch
+        stop = after.base_offset if after else truth.end_offset
+        fits = wrong[0] + true.last_offset_delta < stop or (is_open_ended and true.base_offset > due)
+        return due <= wrong[0] and fits
+    if 12 <= byte < 16 and before:  # it stays in order with the epochs of its neighbours
+        fits = wrong[2] <= after.partition_leader_epoch if after else is_open_ended
+        return before.partition_leader_epoch <= wrong[2] and fits
     return False
 
 

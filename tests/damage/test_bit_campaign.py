@@ -28,7 +28,9 @@ def run_campaign(data, seed: int, partitions: int) -> Readers:
     def flip_all(now: str) -> None:
         for topic, number, target, moment in cases:
             if moment == now:
-                flips[topic, number] = choose_flip(data / f"{topic}-{number}", target, truths[topic], source)
+                flips[topic, number] = choose_flip(
+                    data / f"{topic}-{number}", target, truths[topic], source, is_stopped=now == "stopped"
+                )
                 flips[topic, number].apply()
 
     def read_all(now: str) -> None:

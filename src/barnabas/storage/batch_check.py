@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from barnabas.protocol.checksum import crc32c
-from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.protocol.record_batch import HEADER_BYTES, LOG_OVERHEAD_BYTES
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.verifier import NO_LIMIT, Fault, Verifier, epoch_at, is_cache_wrong, is_sound
 from barnabas.system.disk import DiskFile
@@ -196,8 +196,12 @@ class _Check:
     def _resume_after_corruption(self) -> bool:
         """Go on after a corrupt batch, if the next one shows that the corrupt one is not the wanted one."""
         verifier, wanted = self._verifier, self._request.wanted
-        length = verifier.read(verifier.position, HEADER_BYTES)[8:12]
-        position = verifier.position + 12 + int.from_bytes(length)
+        header = verifier.read(verifier.position, HEADER_BYTES)
+        position = verifier.position + LOG_OVERHEAD_BYTES + int.from_bytes(header[8:12])
+        is_order = verifier.flaw is not None and verifier.flaw.fault is Fault.ORDER
+        if is_order and int.from_bytes(header[:8], signed=True) >= verifier.next_offset:
+            # Of two batches that overlap, either may have the wrong offset.
+            position += overlapped.size if (overlapped := verifier.head_at(position)) else 0
         following = verifier.head_at(position) if position <= wanted.position else None
         if following is None or not verifier.next_offset < following.base_offset <= wanted.offset:
             return False

@@ -150,6 +150,13 @@ def test_a_corrupt_batch_is_skipped_only_if_the_next_one_shows_that_it_is_not_wa
     assert [span[:4] for span in result.spans] == [(0, positions[1], 0, 3), (*positions[2:4], 5, 9)]
 
 
+def test_neither_of_two_batches_that_overlap_is_served() -> None:
+    bases = 0, 10, 4, 13  # the third is at 12, and has lost a bit
+    file, positions, _ = make_file(*(batch(1 + (base == 10), base_offset=base) for base in bases))
+    assert [check(file, offset, 1, limit=14).hides_wanted for offset in (4, 10, 12)] == [True] * 3
+    assert check(file, 13, 1, limit=14).found[0] == positions[3]
+
+
 def test_a_corrupt_segment_tail_is_not_taken_for_a_gap() -> None:
     file, _, content = sound()
     result = check(file, OFFSETS[-1], 1, limit=99)
