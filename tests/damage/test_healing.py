@@ -772,3 +772,20 @@ def test_r27_a_new_follower_copies_the_gaps_of_a_topic_that_is_no_longer_compact
         stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
         stage.wait_for_isr(1, 2, 3)
         assert stage.values(3) == stage.values(1) != VALUES
+
+
+def test_r26_a_segments_first_batch_that_flips_to_an_earlier_epoch_is_repaired():
+    with Stage() as stage:
+        stage.create([(1, 2)], internal_segment_bytes="800")
+        stage.produce(VALUES[0])
+        stage.stop(1), stage.start(1)
+        stage.wait_for_isr(1, 2)
+        for value in VALUES[1:]:
+            put(stage, None, value)
+        stage.run_for(1500)
+        sound, log = stage.log_bytes(1, TOPIC), stage.replica(1).log
+        epoch = log.leader_epochs.latest_epoch
+        flip(stage, 1, log.segments.base_offsets[1], at=15, bit=epoch)
+        scrub(stage, 1)
+        wait_until_healed(stage)
+        assert (epoch, stage.log_bytes(1, TOPIC)) == (1, sound)

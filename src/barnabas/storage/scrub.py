@@ -16,6 +16,7 @@ from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.loading.segment_check import SegmentScan, scan_request, scan_segment
 from barnabas.storage.log import Log
+from barnabas.storage.repair.epoch_before import epoch_before
 from barnabas.storage.repair.survey import Survey
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.topic_partition import TopicPartition
@@ -55,7 +56,9 @@ class _SegmentCheck:
             lambda *span: read_once(self._file, *span), self.size, next_offset=segment.base_offset,
             limit=self.limit, epochs=tuple(source.leader_epochs.entries) if epochs_fit else (),
         )  # fmt: skip
-        self.survey = Survey(verifier, end_offset=self.limit, has_gaps=True)
+        self.survey = Survey(
+            verifier, end_offset=self.limit, has_gaps=True, epoch_before=epoch_before(source, segment)
+        )
         self._batches = iter(self.survey)
         self._indexes: IndexCheck
         self._index_paths, self._is_sound = segment.index_paths(), True

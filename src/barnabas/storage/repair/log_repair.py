@@ -26,6 +26,7 @@ from barnabas.storage.log_manager import LogManager
 from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.repair import write_back
 from barnabas.storage.repair.condition import Condition, State
+from barnabas.storage.repair.epoch_before import epoch_before
 from barnabas.storage.repair.ranges import (
     NO_ROOM,
     LogChangedError,
@@ -270,7 +271,12 @@ class LogRepair:
                 partial(read_file, ranges.disk, path), size, position=start, next_offset=segment.base_offset,
                 limit=limit, epochs=ranges.epochs if known.damage_record().epochs_fit else (),
             )  # fmt: skip
-            survey = Survey(verifier, end_offset=limit, has_gaps=ranges.is_compacted)
+            survey = Survey(
+                verifier,
+                end_offset=limit,
+                has_gaps=ranges.is_compacted,
+                epoch_before=epoch_before(known, segment),
+            )
             yield from in_thread(partial(forget_cached, ranges.disk, path, start, PIECE_BYTES))
             batches = iter(survey)
             while (yield from in_thread(partial(_advance, verifier, batches))):

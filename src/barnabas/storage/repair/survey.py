@@ -4,7 +4,7 @@ The verifier stops at a flaw. The survey then tries to restore that batch, or el
 the next one with a valid checksum, because only a batch's length says where the next one starts.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from struct import Struct
 
@@ -112,6 +112,7 @@ class Survey:
         end_offset: the next segment's base offset, or the end of an open log; otherwise None.
         has_gaps: the log may have gaps, so a batch need not follow its predecessor.
         is_deep: the records of each batch must parse too, and its leader epoch must fit without a cache.
+        epoch_before: returns the leader epoch of the previous segment's last batch, if that is known.
 
     Attributes:
         damage: a range is added before the batch that follows it, or that restores it, is yielded.
@@ -119,7 +120,13 @@ class Survey:
     """
 
     def __init__(
-        self, verifier: Verifier, *, end_offset: int | None, has_gaps: bool, is_deep: bool = False
+        self,
+        verifier: Verifier,
+        *,
+        end_offset: int | None,
+        has_gaps: bool,
+        is_deep: bool = False,
+        epoch_before: Callable[[], int | None] = lambda: None,
     ) -> None:
         self.verifier = verifier
         self.damage: list[Damage] = []
@@ -127,6 +134,7 @@ class Survey:
         self._end_offset = end_offset
         self._has_gaps = has_gaps
         self._is_deep = is_deep
+        self._epoch_before = epoch_before
         self._corrupt: Damage | None = None  # the next sound batch gives its last offset
         self._epoch: int | None = None  # of the last sound batch
 
@@ -251,7 +259,8 @@ class Survey:
     def _right_epoch(self, header: BatchHeader, end: int) -> Found | None:
         """Restore a leader epoch if the neighbours confirm the cache. Otherwise stop comparing with that."""
         verifier, following = self.verifier, self.verifier.head_at(end)
-        near = self._epoch, following.leader_epoch if following else None
+        before = self._epoch if verifier.position else self._epoch_before()
+        near = before, following.leader_epoch if following else None
         if is_cache_wrong(verifier.epochs, header.base_offset, header.partition_leader_epoch, near):
             verifier.epochs, self.epochs_fit = (), False
             return None
