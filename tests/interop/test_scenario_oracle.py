@@ -16,8 +16,8 @@ def played(tmp_path_factory):
 
 @pytest.mark.parametrize(("suite", "name"), SCENARIOS.values(), ids=list(SCENARIOS))
 def test_live_kafka_responds_like_the_recording_and_barnabas_like_live_kafka(suite, name, played):
-    theirs = played(suite, on_kafka=True)[name].result()
     try:
+        theirs = played(suite, on_kafka=True)[name].result()
         suite.assert_same(name, suite.recording[name], theirs, suite.volatile)
     except AssertionError:
         # On a busy machine Kafka's threads race, as with the error for a late Produce. Barnabas gets one run.
