@@ -25,7 +25,7 @@ from harness.wire import Wire, decode_response
 
 LARGE = Fetch(1, records=80, batches=25_000)
 _PIPELINED_REQUESTS: Final = 100
-_AGED_BACKLOGS: Final = 6
+_AGED_BACKLOGS: Final = 8
 
 
 class Reader:
