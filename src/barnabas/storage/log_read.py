@@ -59,6 +59,8 @@ def aborted_transactions(
     offset_metadata = data.offset_metadata
     end = offset_metadata.position_in_segment + data.size
     higher = segments.higher(segment.base_offset)
+    if higher is None and not segment.may_have_aborts:
+        return found
     upper = higher.base_offset if higher is not None else log_end_offset
     if entry := segment.index_at_position(end, may_wait).entry_at_or_after(end):
         upper = min(upper, offset_beyond(segment, end, *entry))

@@ -203,9 +203,11 @@ def offset_beyond(segment: LogSegment, end: int, indexed_offset: int, indexed_po
     span = segment.verified.at_position(end - 1)
     if span is None or span.end < end:
         return NO_LIMIT
-    if end <= indexed_position <= min(span.end, segment.size) - HEADER_BYTES:
-        header = segment.leased.try_read_at(indexed_position, HEADER_BYTES)
-        if header and (head := parse_head(header, 0, 0)) and head.last_offset == indexed_offset:
+    file, last_header = segment.leased.file, min(span.end, segment.size) - HEADER_BYTES
+    if end <= indexed_position <= last_header and file.is_cached(indexed_position, HEADER_BYTES):
+        header = file.read_at(indexed_position, HEADER_BYTES)
+        head = parse_head(header, 0, 0) if len(header) == HEADER_BYTES else None
+        if head is not None and head.last_offset == indexed_offset:
             return indexed_offset
     return span.next_offset
 
