@@ -34,8 +34,8 @@ def test_a_fetch_finds_empty_control_and_oversized_batches_across_the_end_of_a_w
             segment.drop_indexes()  # and the positions of recent batches, which would spare the lookup
         for _ in range(3):
             steady.produce()
-        for offset, content in stored.items():
+        for _ in range(2):
             fast_before = broker.paths("Fetch").get("", 0)
-            for _ in range(3):  # Python serves the first fetch of any bytes that it must verify (F48)
+            for offset, content in stored.items():
                 assert steady.fetch(offset).records == content, offset
-            assert broker.paths("Fetch").get("", 0) > fast_before, (offset, broker.paths("Fetch"))
+        assert broker.paths("Fetch")[""] - fast_before == len(stored)
