@@ -97,7 +97,6 @@ def test_e3_a_zero_copy_fetch_sends_all_record_bytes_with_sendfile(tmp_path: Pat
         topic_id = experiments.fill(broker.port, "e3")
         broker.restart()  # drops the cached positions of recent batches, so the index and headers are read
         experiments.warm_up(broker.port, "e3-warm")
-        experiments.read_once(broker.port, topic_id)
         side = side_of(broker)
         read = experiments.large_read(
             broker.port, topic_id, side.log_file("e3"), side, strace_output=tmp_path / "strace"
@@ -124,7 +123,6 @@ def test_e3_over_tls_all_record_bytes_are_read_into_the_process_and_none_use_sen
     with make_broker(tmp_path, overrides) as broker:
         tls = certificates.client_context()
         experiments.warm_up(broker.port, "e3-warm", tls)
-        experiments.read_once(broker.port, topic_id, tls)
         side = side_of(broker)
         read = experiments.large_read(
             broker.port, topic_id, side.log_file("e3"), side, strace_output=tmp_path / "strace", tls=tls

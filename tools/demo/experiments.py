@@ -7,6 +7,7 @@ E3  whether the bytes of a large Fetch pass through the broker's process, over p
 Each function runs against a started broker, checks what must hold and returns what it observed.
 """
 
+import mmap
 import ssl
 import time
 from collections.abc import Callable
@@ -289,16 +290,6 @@ def warm_up(port: int, topic: str, tls: ssl.SSLContext | None = None) -> None:
         client.create_topic(topic)
 
 
-def read_once(port: int, topic_id: bytes, tls: ssl.SSLContext | None = None) -> None:
-    """Fetch a whole topic, because the first read after a restart also verifies it (F48)."""
-    with FetchClient(port, "e3-first", tls) as client:
-        client.timed_fetch(_whole_topic(topic_id))
-
-
-def _whole_topic(topic_id: bytes) -> messages.FetchRequest:
-    return fetch_request(topic_id, max_wait_ms=0, max_bytes=54 * MIB, partition_max_bytes=54 * MIB)
-
-
 def large_read(
     port: int,
     topic_id: bytes,
@@ -316,16 +307,20 @@ def large_read(
     """
     protocol = "plaintext" if tls is None else "TLS"
     pid, sent_bytes = side.pid, side.sent_bytes
-    request = _whole_topic(topic_id)
-    with FetchClient(port, f"e3-{protocol}", tls) as client:
-        sent, before = sent_bytes(), read_counters(pid)
-        response = client.timed_fetch(request)
-        counted, now = read_counters(pid).since(before), sent_bytes()
-    written = log_file.read_bytes()
+    request = fetch_request(topic_id, max_wait_ms=0, max_bytes=54 * MIB, partition_max_bytes=54 * MIB)
+    # A kernel may evict unmapped pages at any time, and the broker would then verify the file again (F48).
+    with log_file.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as mapped:
+        written = mapped.read()
+        with FetchClient(port, "e3-first", tls) as client:
+            client.timed_fetch(request)  # the first read after a restart also verifies the file
+        with FetchClient(port, f"e3-{protocol}", tls) as client:
+            sent, before = sent_bytes(), read_counters(pid)
+            response = client.timed_fetch(request)
+            counted, now = read_counters(pid).since(before), sent_bytes()
+        with Strace(pid, strace_output) as strace, FetchClient(port, f"e3-{protocol}-traced", tls) as client:
+            traced = client.timed_fetch(request)
     expect(len(response.records) == len(written), f"E3: {len(response.records)} of {len(written)} bytes came")
     expect(response.records == written, "E3: other bytes than the log's")
-    with Strace(pid, strace_output) as strace, FetchClient(port, f"e3-{protocol}-traced", tls) as client:
-        traced = client.timed_fetch(request)
     expect(traced.records == written, "E3: other bytes than the log's, traced")
     own = SentBytes(zero_copy=now.zero_copy - sent.zero_copy, staged=now.staged - sent.staged)
     slice_bytes = len(written)

@@ -63,7 +63,6 @@ def _large_reads(directory: Path, report: Callable[[str], None]) -> list[Step]:
         topic_id = experiments.fill(broker.port, "e3")
     with _broker(directory, "e3", overrides) as (broker, side):
         experiments.warm_up(broker.port, "e3-warm")
-        experiments.read_once(broker.port, topic_id)
         trace = directory / "strace.txt"
         plaintext = experiments.large_read(
             broker.port, topic_id, side.log_file("e3"), side, strace_output=trace
@@ -74,7 +73,6 @@ def _large_reads(directory: Path, report: Callable[[str], None]) -> list[Step]:
     with _broker(directory, "e3", overrides) as (broker, side):
         tls = certificates.client_context()
         experiments.warm_up(broker.port, "e3-warm-tls", tls)
-        experiments.read_once(broker.port, topic_id, tls)
         trace = directory / "strace-tls.txt"
         encrypted = experiments.large_read(
             broker.port, topic_id, side.log_file("e3"), side, strace_output=trace, tls=tls
