@@ -64,8 +64,14 @@ static inline void increase(PyObject **address, const char *name, int64_t amount
 /* Why a request is left to Python: a member of `Decline` in replica/grants.py. NULL if it is not. */
 typedef PyObject *Decline;
 
-/* A new reference to the result of a method. The arguments are those of PyObject_CallMethod. */
-#define CALL(...) (PyErr_Occurred() ? NULL : PyObject_CallMethod(__VA_ARGS__))
+/* A new reference to the result of a method. The arguments are those of PyObject_CallMethod, which would create the
+ * name at every call, and so miss the interpreter's cache of methods. */
+#define CALL(object, name, ...) __extension__({ \
+    PyObject *receiver = object; \
+    PyObject *method = !receiver || PyErr_Occurred() ? NULL : PyObject_GetAttr(receiver, TEXT(name)); \
+    PyObject *returned = method ? PyObject_CallFunction(method, __VA_ARGS__) : NULL; \
+    Py_XDECREF(method); \
+    returned; })
 
 /* Drops a new reference and returns whether it was this object. */
 static inline bool drop_is(PyObject *result, PyObject *expected) {
