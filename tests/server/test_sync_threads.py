@@ -196,7 +196,7 @@ def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, befo
         (str(tmp_path), OsDisk().identity(tmp_path)),
     )
     files = [Descriptor(os.open(tmp_path / str(number), os.O_CREAT | os.O_RDWR)) for number in range(10)]
-    jobs = [threads.start(*place, files[: 1 + number % 10], None) for number in range(50)]
+    jobs = [threads.start(*place, files[: 1 + number % 10], 3, None) for number in range(50)]
     assert len(set(os.listdir("/proc/self/task")) - threads_before) == 3
     threads.close()
     assert [(job.error, len(job.times_us), job.is_in_place) for job in jobs] == [
@@ -204,4 +204,4 @@ def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, befo
     ]
     assert len(synced) == 5 * 55
     eventually(lambda: set(os.listdir("/proc/self/task")) <= threads_before, "the end of the threads")
-    assert threads.start(*place, files, None) is None
+    assert threads.start(*place, files, 3, None) is None

@@ -17,8 +17,9 @@ enum { THREADS_MAX = 64, STACK_BYTES = 1024 * 1024 };
 typedef struct Job {
     struct Job *next;
     int (*sync)(int);
-    int count, taken, left; /* its files; those that a thread has begun; those that have not ended */
-    int error;              /* the first errno */
+    int count, taken;    /* its files; those that a thread has begun */
+    int wanted, working; /* the threads that may still join it; those that have joined and not finished */
+    int error;           /* the first errno */
     bool is_in_place, is_done;
     struct {
         int fd;
@@ -38,8 +39,8 @@ typedef struct {
 struct Pool {
     pthread_mutex_t lock;
     pthread_cond_t has_work, has_ended;
-    Job *first, *last; /* the jobs with files that no thread has begun */
-    int event_fd, threads_max, thread_count, unfinished;
+    Job *first; /* the jobs that want threads, until those have woken up */
+    int event_fd, threads_max, thread_count, promised; /* the last: `wanted` and `working` of all jobs */
     long long syncs_begun;
     bool is_closed;
     unsigned long long device, inode;
@@ -68,12 +69,10 @@ static bool is_in_place(const Pool *pool) {
     return stat(pool->path, &found) == 0 && found.st_dev == pool->device && found.st_ino == pool->inode;
 }
 
-/* Syncs the next file of the first job. Called with the lock, and returns with it. */
-static void sync_next(Thread *thread) {
+/* Like the next function, this is called with the lock, and returns with it. */
+static void sync_next(Thread *thread, Job *job) {
     Pool *pool = thread->pool;
-    Job *job = pool->first;
     int index = job->taken++, error = 0;
-    if (job->taken == job->count) pool->first = job->next;
     thread->sync_number = ++pool->syncs_begun;
     pthread_mutex_unlock(&pool->lock);
 
@@ -86,22 +85,42 @@ static void sync_next(Thread *thread) {
     job->files[index].took_us = now_us() - began_us;
 
     pthread_mutex_lock(&pool->lock);
-    if (!job->error) job->error = error;
-    bool is_last = --job->left == 0;
-    if (is_last) {
-        pthread_mutex_unlock(&pool->lock);
-        job->is_in_place = is_in_place(pool);
-        pthread_mutex_lock(&pool->lock);
-        __atomic_store_n(&job->is_done, true, __ATOMIC_RELEASE); /* from here on it may be freed */
-        pthread_cond_broadcast(&pool->has_ended);
-    }
-    pool->unfinished--;
     thread->sync_number = 0;
-    if (is_last || error) {
-        pthread_mutex_unlock(&pool->lock);
+    if (error && !job->error) {
+        job->error = error;
         eventfd_write(pool->event_fd, 1);
-        pthread_mutex_lock(&pool->lock);
     }
+}
+
+/* Ends the job's wish for threads. */
+static void close_job(Pool *pool, Job *job) {
+    pool->promised -= job->wanted;
+    job->wanted = 0;
+    Job **link = &pool->first;
+    while (*link && *link != job) link = &(*link)->next;
+    if (*link) *link = job->next;
+}
+
+static void work_on(Thread *thread, Job *job) {
+    Pool *pool = thread->pool;
+    job->working++;
+    if (job->next) pthread_cond_signal(&pool->has_work); /* this thread may have been woken for that job */
+    if (--job->wanted == 0) close_job(pool, job);
+    while (job->taken < job->count) sync_next(thread, job);
+    close_job(pool, job);
+    if (--job->working) {
+        pool->promised--;
+        return;
+    }
+    pthread_mutex_unlock(&pool->lock);
+    job->is_in_place = is_in_place(pool);
+    pthread_mutex_lock(&pool->lock);
+    pool->promised--;
+    __atomic_store_n(&job->is_done, true, __ATOMIC_RELEASE); /* from here on it may be freed */
+    pthread_cond_broadcast(&pool->has_ended);
+    pthread_mutex_unlock(&pool->lock);
+    eventfd_write(pool->event_fd, 1);
+    pthread_mutex_lock(&pool->lock);
 }
 
 static void *serve(void *argument) {
@@ -109,7 +128,7 @@ static void *serve(void *argument) {
     Pool *pool = thread->pool;
     pthread_mutex_lock(&pool->lock);
     while (pool->first || !pool->is_closed) {
-        if (pool->first) sync_next(thread);
+        if (pool->first) work_on(thread, pool->first);
         else pthread_cond_wait(&pool->has_work, &pool->lock);
     }
     pthread_mutex_unlock(&pool->lock);
@@ -166,8 +185,9 @@ PyObject *open_sync_pool(PyObject *, PyObject *args) {
 PyObject *start_syncs(PyObject *, PyObject *args) {
     Pool *pool;
     PyObject *fds;
+    int threads;
     unsigned long long sync_address;
-    if (!PyArg_ParseTuple(args, "O&O!K", as_pool, &pool, &PyList_Type, &fds, &sync_address)) return NULL;
+    if (!PyArg_ParseTuple(args, "O&O!iK", as_pool, &pool, &PyList_Type, &fds, &threads, &sync_address)) return NULL;
     int count = (int)PyList_Size(fds);
     Job *job = calloc(1, sizeof(Job) + count * sizeof *job->files);
     PyObject *capsule = job ? PyCapsule_New(job, "sync job", drop_job) : PyErr_NoMemory();
@@ -178,13 +198,15 @@ PyObject *start_syncs(PyObject *, PyObject *args) {
     job->sync = sync_address ? (int (*)(int))(uintptr_t)sync_address : fdatasync;
 
     pthread_mutex_lock(&pool->lock);
-    int wanted = pool->is_closed ? 0 : Py_MIN(pool->unfinished + count, pool->threads_max);
+    int wanted = pool->is_closed ? 0 : Py_MIN(pool->promised + threads, pool->threads_max);
     while (pool->thread_count < wanted && add_thread(pool)) continue;
-    bool is_accepted = count && wanted && pool->thread_count;
+    bool is_accepted = count && threads > 0 && wanted && pool->thread_count;
     if (is_accepted) {
-        pool->unfinished += job->count = job->left = count;
-        *(pool->first ? &pool->last->next : &pool->first) = job;
-        pool->last = job;
+        job->count = count;
+        pool->promised += job->wanted = threads;
+        Job **link = &pool->first;
+        while (*link) link = &(*link)->next;
+        *link = job;
     }
     pthread_mutex_unlock(&pool->lock);
     if (!is_accepted) return Py_DECREF(capsule), Py_NewRef(Py_None);

@@ -20,7 +20,7 @@ class LogManagerConfig:
     sealed_index_bytes_max: int = 64 * 1024 * 1024
     sealed_files_max: int = 512
     recovery_threads_per_data_dir: int = 1
-    flush_threads_per_data_dir: int = 8
+    flush_threads_per_data_dir: int = 10
     initial_task_delay_ms: int = 30_000
     scrub_bytes_per_second: int = 8 * 1024 * 1024
     scrub_interval_ms: int = 86_400_000

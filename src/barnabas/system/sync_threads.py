@@ -2,7 +2,8 @@
 
 A Python thread needs the GIL before and after each sync. That costs more than the sync of a fast disk, and a
 busy event loop can keep it waiting for tens of milliseconds. These threads report through a descriptor that
-the loop polls. `FlushWork.run` is the reference, and does everything that they decline.
+the loop polls. They only run the rounds that `SyncQueue` has planned. `FlushWork.run` is the reference, and
+does everything that they decline.
 """
 
 from __future__ import annotations
@@ -80,12 +81,14 @@ class SyncThreads:
         path: str,
         identity: tuple[int, int],
         descriptors: list[Descriptor],
+        threads: int,
         report: Callable[[SyncJob], None],
     ) -> SyncJob | None:
         """Start the writes of all the files, and then sync them in parallel; None if no thread can do it.
 
         Args:
             identity: see `Disk.identity`.
+            threads: how many may work on them.
             report: called on the event loop when all syncs have ended, and earlier too if one fails.
         """
         if extension is None or not IS_AVAILABLE:
@@ -106,7 +109,7 @@ class SyncThreads:
                 OTHER_THREADS.add(self._running_syncs)
             pool = extension.open_sync_pool(os.fsencode(path), identity, self._threads_max, self._wakeup.fd)
             self._pools[path] = pool
-        handle = extension.start_syncs(pool, [one.fd for one in descriptors], SYNC_ADDRESS)
+        handle = extension.start_syncs(pool, [one.fd for one in descriptors], threads, SYNC_ADDRESS)
         if handle is None:
             return None
         job = SyncJob(extension, pool, handle, descriptors)

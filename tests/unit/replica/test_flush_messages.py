@@ -157,12 +157,50 @@ def test_partitions_of_one_iteration_are_synced_in_parallel() -> None:
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 5
 
 
-def test_a_round_of_many_logs_takes_no_more_jobs_than_its_directory_has_threads() -> None:
+def test_many_logs_take_no_more_threads_than_their_directory_has() -> None:
     broker = FlushedBroker(30)
-    waiting = [broker.append(number, settle=False) for number in range(30)]
-    assert broker.end_syncs() == 8
+    waiting = [broker.append(number, settle=False, owner=f"producer {number}") for number in range(30)]
+    broker.settle()
+    assert len(broker.syncs.waiting) == 10
+    while broker.syncs.waiting:
+        assert len(broker.syncs.waiting) <= 10
+        broker.syncs.end()
+        broker.settle()
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 30
     assert len({path for path in broker.synced if path.endswith(".log")}) == 30
+
+
+@pytest.mark.parametrize("owner", ["a wide producer", None], ids=["producer", "coordinator"])
+@pytest.mark.parametrize("is_same_iteration", [False, True])
+def test_a_writer_of_many_logs_does_not_delay_a_quiet_one(owner, is_same_iteration) -> None:
+    broker = FlushedBroker(200)
+    broker.configs["other"] = broker.configs[TOPIC]
+    broker.create("other", b"o" * 16, 1)
+    wide = [broker.append(number, settle=False, owner=owner) for number in range(200)]
+    if not is_same_iteration:
+        broker.settle()
+    quiet: list[AppendOutcome] = []
+    asked = [AppendPartition("other", NULL_UUID, 0, batch())]
+    broker.manager.append(
+        acks=1, timeout_ms=9, partitions=asked, respond=quiet.append, owner=owner and "quiet"
+    )
+    broker.settle()
+    assert len(broker.syncs.waiting) == 9
+    broker.syncs.end(0 if is_same_iteration else -1)
+    broker.settle()
+    assert (code(quiet), wide) == (ErrorCode.NONE, [[]] * 200)
+    broker.end_syncs()
+    assert [code(outcomes) for outcomes in wide] == [ErrorCode.NONE] * 200
+
+
+def test_a_quiet_writer_moves_up_a_log_that_is_queued_for_a_wide_one() -> None:
+    broker = FlushedBroker(200)
+    wide = [broker.append(number, settle=False, owner="wide") for number in range(200)]
+    broker.settle()
+    quiet = broker.append(199, owner="quiet")
+    broker.syncs.end(-1)
+    broker.settle()
+    assert (code(quiet), code(wide[199]), wide[:199]) == (ErrorCode.NONE, ErrorCode.NONE, [[]] * 199)
 
 
 def test_a_log_does_not_wait_for_a_round_that_it_is_not_in() -> None:
@@ -173,28 +211,17 @@ def test_a_log_does_not_wait_for_a_round_that_it_is_not_in() -> None:
     assert (slow, code(other)) == ([], ErrorCode.NONE)
 
 
-def test_logs_that_found_every_thread_busy_share_a_round_that_grows_as_threads_become_free() -> None:
-    broker = FlushedBroker(20)
-    waiting = [broker.append(number) for number in range(20)]
-    assert broker.syncs.begun == 8
-    for _ in range(8):
-        broker.syncs.end()
-        broker.settle()
-    assert (len(broker.syncs.waiting), broker.group_commit.statistics().rounds) == (8, 9)
-    broker.end_syncs()
-    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 20
-
-
 def test_a_waiting_log_takes_the_first_thread_that_a_round_no_longer_needs() -> None:
-    broker = FlushedBroker(9)
-    slow = [broker.append(number, settle=False) for number in range(8)]
+    broker = FlushedBroker(11)
+    slow = [broker.append(number, settle=False, owner=f"producer {number}") for number in range(10)]
     broker.settle()
-    ninth = broker.append(8)
+    last = broker.append(10)
+    assert len(broker.syncs.waiting) == 10
     broker.syncs.end()
     broker.settle()
     broker.syncs.end(-1)
     broker.settle()
-    assert (slow, code(ninth)) == ([[]] * 8, ErrorCode.NONE)
+    assert (slow, code(last)) == ([[]] * 10, ErrorCode.NONE)
 
 
 def after_a_round(appends: int, took_ms: int, writers: str = "abc") -> FlushedBroker:

@@ -1,23 +1,24 @@
 """Group commit for `flush.messages`: appends share syncs, which run on worker threads.
 
 An append that reaches `flush.messages` is withheld (`Log._withhold_from`) and its log is queued here. At the
-end of the event loop iteration, the queued logs of a log directory start one round, which syncs each of them
-once and ends for all together. Appends that arrive during a log's round share its next one, so producers that
-write to the same partitions fall into step. Other logs do not wait for that round.
+end of the event loop iteration, each directory's `SyncQueue` forms rounds of the queued logs. A round syncs
+each of its logs once and ends for all together. Appends that arrive during a log's round share its next one,
+so producers that write to the same partitions fall into step. Other logs do not wait for that round.
 
 Producers that a round has acknowledged usually send again at once. If several share its logs, those logs wait
 briefly until each of its connections has appended again: otherwise the producers would split into two groups
 that take turns, and each would wait for the other's syncs. A lone producer is waited for only if it is at its
 limit of requests in flight, because the acknowledgement then releases a request that it has held back.
 
-A directory has its own share of the threads, so that a slow disk delays no other. The usual round syncs one
-open file of each log, and is a single job for the C extension's threads (`system/sync_threads.py`).
+A directory has its own share of the threads, so that a slow disk delays no other. A round begins only when
+its threads are free, so the threads have no queue of their own. The usual round syncs one open file of each
+log, and runs on the C extension's threads (`system/sync_threads.py`).
 """
 
 from __future__ import annotations
 
 import logging
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -25,6 +26,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.errors import ApiError
+from barnabas.storage.flush.sync_queue import Plan, SyncQueue
 from barnabas.storage.topic_partition import TopicPartition
 
 if TYPE_CHECKING:
@@ -67,25 +69,39 @@ class GroupCommitStatistics:
 
 
 class _Round:
-    """The syncs of some logs of one directory. Each job takes the next that nobody has begun.
+    """The syncs of some logs of one directory. Each of its threads takes the next that nobody has begun.
 
     Attributes:
         left: the syncs that nobody has begun.
         writers: the connections that wait for it; once it has ended, those that its logs still wait for.
-        jobs: those that have not ended.
-        job: its only job, if the C extension runs it.
-        error: the first of any job, which counts for all the logs.
+        threads: those that have not finished.
+        job: set if the C extension runs it.
+        error: the first of any thread, which counts for all the logs.
     """
 
-    __slots__ = ("began_us", "directory", "error", "job", "jobs", "left", "timer", "works", "writers")
+    __slots__ = (
+        "began_us",
+        "directory",
+        "error",
+        "job",
+        "left",
+        "plan",
+        "threads",
+        "timer",
+        "works",
+        "writers",
+    )
 
-    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], writers: Writers) -> None:
+    def __init__(
+        self, directory: LogDirectory, plan: Plan, works: dict[Log, FlushWork], writers: Writers
+    ) -> None:
         self.directory = directory
+        self.plan = plan
         self.writers = writers
         self.began_us = 0
         self.timer: Timer
         self.works = works
-        self.jobs = 0
+        self.threads = plan.threads
         self.job: SyncJob | None = None
         self.error: OSError | None = None
         self.left = deque(works.values())
@@ -101,19 +117,17 @@ class _Round:
                 descriptors.append(descriptor)
                 turns.append(work.turn)
             if directory.identity is not None:
-                self.job = threads.start(directory.path, directory.identity, descriptors, report)
+                self.job = threads.start(
+                    directory.path, directory.identity, descriptors, self.threads, report
+                )
         finally:
             for turn in turns:
                 turn.job = self.job or turn.job
                 turn.lock.release()
-        if self.job is None:
-            return False
-        self.left.clear()
-        self.jobs = 1
-        return True
+        return self.job is not None
 
     def run(self) -> None:
-        """Run one job, on a worker thread."""
+        """Do the work of one worker thread."""
         while True:
             try:
                 work = self.left.popleft()
@@ -132,7 +146,7 @@ class GroupCommit:
         run_blocking: runs syncs, concurrently if it can.
         call_at_turn_end: runs a call at the end of this loop iteration. If None, a sync starts with the
             append.
-        threads: the most jobs that one directory runs at a time.
+        threads: the most syncs that one directory runs at a time.
 
     Attributes:
         on_released: called when more of a log may be read and acknowledged.
@@ -145,9 +159,11 @@ class GroupCommit:
         "_call_at_turn_end",
         "_due",
         "_files",
+        "_fresh",
         "_gathering",
         "_is_stopping",
         "_logs",
+        "_queues",
         "_round_is_scheduled",
         "_rounds",
         "_run_blocking",
@@ -167,15 +183,17 @@ class GroupCommit:
         run_blocking: RunBlocking,
         call_at_turn_end: Callable[[Callable[[], None]], None] | None,
         times: DurationHistogram,
-        threads: int = 8,
+        threads: int = 10,
     ) -> None:
         self._threads = threads
-        self._running: defaultdict[LogDirectory, list[_Round]] = defaultdict(list)
+        self._queues: dict[LogDirectory, SyncQueue] = {}
+        self._running: set[_Round] = set()
         self._logs = logs
         self._run_blocking = run_blocking
         self._call_at_turn_end = call_at_turn_end
         self._times = times
         self._due: dict[Log, Writers] = {}
+        self._fresh: dict[Log, None] = {}  # their queue does not know yet that they are due, or for whom
         self._gathering: dict[Log, _Round] = {}
         self.timing: tuple[Clock, TimerWheel] | None = None
         self.sync_threads: SyncThreads | None = None
@@ -198,7 +216,8 @@ class GroupCommit:
             return
         if appended not in self._due:
             self._due[appended] = {}
-        if not self._round_is_scheduled and appended not in self._syncing and appended not in self._gathering:
+        if appended not in self._syncing and appended not in self._gathering:
+            self._fresh[appended] = None
             self._schedule()
 
     def note_writer(self, logs: Iterable[Log], connection: Hashable, is_blocked: bool) -> None:
@@ -214,6 +233,9 @@ class GroupCommit:
                     last.writers.pop(writer, None)
                     if not last.writers:
                         self._end_gathering(last)
+                elif log not in self._fresh and log not in self._syncing:  # it is queued for other writers
+                    self._fresh[log] = None
+                    self._schedule()
 
     def released(self, synced: Log) -> None:
         if self.on_released is not None:
@@ -224,47 +246,56 @@ class GroupCommit:
     def _schedule(self) -> None:
         if self._call_at_turn_end is None:
             self._begin_rounds()
-        else:
+        elif not self._round_is_scheduled:
             self._round_is_scheduled = True
             self._call_at_turn_end(self._begin_rounds)
 
+    def _is_ready(self, log: Log) -> bool:
+        return log in self._due and log not in self._syncing and log not in self._gathering
+
     def _begin_rounds(self) -> None:
         self._round_is_scheduled = False
-        ready: dict[tuple[LogDirectory, int], list[Log]] = {}
-        for due in self._due:
-            if due not in self._syncing and due not in self._gathering:
-                # A log with a higher setting has more to write, which the others should not wait for.
-                ready.setdefault((due.directory, due.config.flush_messages), []).append(due)
-        for (directory, _), logs in ready.items():
-            if self._free_threads(directory):  # otherwise the logs collect more appends
-                self._begin_round(directory, logs)
+        fresh, self._fresh = self._fresh, {}
+        ready: dict[LogDirectory, dict[Log, Writers]] = {}
+        for due in filter(self._is_ready, fresh):
+            ready.setdefault(due.directory, {})[due] = self._due[due]
+        for directory, logs in ready.items():
+            if directory not in self._queues:
+                self._queues[directory] = SyncQueue(self._threads, self._is_ready)
+            if plan := self._queues[directory].offer(logs):
+                self._begin_round(directory, plan)
+        for directory, queue in list(self._queues.items()):
+            while queue and (plan := queue.next_round()):
+                self._begin_round(directory, plan)
 
-    def _free_threads(self, directory: LogDirectory) -> int:
-        free = self._threads
-        for running in self._running[directory]:
-            free -= running.jobs
-        return free
-
-    def _begin_round(self, directory: LogDirectory, logs: list[Log]) -> None:
+    def _begin_round(self, directory: LogDirectory, plan: Plan) -> None:
         works = {}
         writers: Writers = {}
-        for due in logs:
-            if (waiting := self._due.pop(due, None)) is not None and (work := self._begin(due)):
+        for due in plan.logs:
+            if due.directory is not directory:  # it has moved while it was queued
+                self._fresh[due] = None
+            elif (waiting := self._due.pop(due, None)) is not None and (work := self._begin(due)):
                 works[due] = work
                 writers |= waiting
                 self._files += work.sync_count
-        if not works:
-            return
+        if works:
+            self._start(_Round(directory, plan, works, writers))
+        else:
+            self._queues[directory].free(plan, plan.threads)
+        if self._fresh:
+            self._schedule()
+
+    def _start(self, begun: _Round) -> None:
         self._rounds += 1
-        self._syncs += len(works)
-        self._syncing |= works
-        begun = _Round(directory, works, writers)
+        self._syncs += len(begun.works)
+        self._syncing |= begun.works
         if self.timing is not None:
             begun.began_us = self.timing[0].monotonic_us()
-        self._running[directory].append(begun)
+        self._running.add(begun)
         threads = self.sync_threads
         if threads is None or not begun.try_start(threads, partial(self._job_reported, begun)):
-            self._add_jobs(begun)
+            for _ in range(begun.threads):
+                self._run_blocking(begun.run, partial(self._threads_ended, begun, 1))
 
     def _job_reported(self, running: _Round, job: SyncJob) -> None:
         directory = running.directory
@@ -274,15 +305,10 @@ class GroupCommit:
         if job.times_us is not None:
             for work, took_us in zip(running.works.values(), job.times_us, strict=True):
                 work.took_us, work.turn.job = took_us, None
-            self._job_ended(running, error or (None if job.is_in_place else directory.absence()))
+            error = error or (None if job.is_in_place else directory.absence())
+            self._threads_ended(running, running.threads, error)
         elif error is not None:  # the other syncs may hang
             directory.failed(error, "flushing a log")
-
-    def _add_jobs(self, running: _Round) -> None:
-        jobs = max(0, min(len(running.left) - running.jobs, self._free_threads(running.directory)))
-        running.jobs += jobs
-        for _ in range(jobs):
-            self._run_blocking(running.run, partial(self._job_ended, running))
 
     def _begin(self, due: Log) -> FlushWork | None:
         if not self._is_online(due):
@@ -293,29 +319,28 @@ class GroupCommit:
             _log.debug("syncing %s: %s", due.name, error)
             return None
 
-    def _job_ended(self, ended: _Round, error: OSError | None) -> None:
-        ended.jobs -= 1
+    def _threads_ended(self, ended: _Round, count: int, error: OSError | None) -> None:
+        queue = self._queues[ended.directory]
+        queue.free(ended.plan, count)
+        ended.threads -= count
         ended.error = ended.error or error
-        rounds = self._running[ended.directory]
-        if not ended.jobs:
-            rounds.remove(ended)
+        if not ended.threads:
+            self._running.remove(ended)
+            queue.note_sync_time(sum([work.took_us for work in ended.works.values()]) // len(ended.works))
             for synced, work in ended.works.items():
                 if self._syncing.pop(synced, None):  # unless abandoned
                     self._finish(synced, work, ended.error)
             self._gather(ended)
-        elif error is not None:  # the other jobs may hang
+            self._offer_again(ended)
+        elif error is not None:  # the other threads may hang
             ended.directory.failed(error, "flushing a log")
-        for running in rounds[:]:
-            if running is not ended and running.left and running.error is None:
-                self._add_jobs(running)
-        self._schedule_if_ready()
+        if queue:
+            self._schedule()
 
-    def _schedule_if_ready(self) -> None:
-        if self._due and not self._round_is_scheduled:
-            for due in self._due:
-                if due not in self._syncing and due not in self._gathering:
-                    self._schedule()
-                    return
+    def _offer_again(self, ended: _Round) -> None:
+        self._fresh |= dict.fromkeys(filter(self._is_ready, ended.works))
+        if self._fresh:
+            self._schedule()
 
     def _gather(self, ended: _Round) -> None:
         if self.timing is None:
@@ -340,7 +365,7 @@ class GroupCommit:
         del ended.timer
         for known in ended.works:
             del self._gathering[known]
-        self._schedule_if_ready()
+        self._offer_again(ended)
 
     def _finish(self, synced: Log, work: FlushWork, error: OSError | None) -> None:
         if error is None:
@@ -349,7 +374,8 @@ class GroupCommit:
             synced.finish_flush(work, error, is_in_place=True)
         except ApiError as failure:  # it may be online nevertheless, if it has moved to another directory
             _log.debug("syncing %s: %s", synced.name, failure)
-        if synced.durability.held is not None:
+        # A missing directory would fail each round at once. Writing it back queues the log again.
+        if synced.durability.held is not None and not (work.missing_directory and synced.lacks_active_file()):
             self._due.setdefault(synced, {})  # more was appended, or a truncation or roll overtook it
         else:
             self._due.pop(synced, None)
@@ -375,10 +401,9 @@ class GroupCommit:
         """After the event loop has ended, wait for `sync_threads`, and note the failures that it missed."""
         if self.sync_threads is not None:
             self.sync_threads.close()
-        for directory, rounds in self._running.items():
-            for running in rounds:
-                if running.job is not None and running.job.error is not None:
-                    directory.sync_failure = running.job.error
+        for running in self._running:
+            if running.job is not None and running.job.error is not None:
+                running.directory.sync_failure = running.job.error
 
     def abandon(self) -> None:
         """Release the files of unfinished syncs, after the worker threads have exited."""
