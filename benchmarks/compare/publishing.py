@@ -49,6 +49,7 @@ LABELS = {
     "fetch-path": "Fetch with {case}",
     "waiting": "waking parked fetches, {case}",
     "latency": "latency at {case}",
+    "quiet-sync": "a quiet producer beside a wide one, {case}",
     "slow-latency": "latency with slow syncs, {case}",
     "librdkafka": "a librdkafka producer and group on {case}",
     "java": "a Java producer and group on {case}",

@@ -62,10 +62,11 @@ TARGETS = {
     ("synced", synced.COMMITS, "requests_per_s"): Target(2, at_least=True),
     **{("slow-sync", case, "requests_per_s"): Target(1, at_least=True) for case in synced.SLOW_DISK.cases},
     **{("both-sync", case, "records_per_s"): Target(2, at_least=True) for case in synced.BOTH.cases},
+    **{("quiet-sync", case, "p99_us"): Target(1.0) for case in synced.QUIET_PRODUCER.cases},
     **{
         ("defaults", f"{client}, {partitions}", "records_per_s"): Target(bound, at_least=True)
         for client in ("Java", "librdkafka")
-        for partitions, bound in (("1 partition", 1), ("12 partitions", 1), ("100 partitions", 0.75))
+        for partitions, bound in (("1 partition", 1), ("12 partitions", 1), ("100 partitions", 0.9))
     },
     **{
         ("requests", f"Produce, batches of 500, {codec}", "requests_per_s"): Target(1.5, at_least=True)

@@ -26,6 +26,7 @@ WORKLOADS = {
     # Its many small requests warm Apache Kafka up for the other client workloads.
     "latency": clients.LATENCY,
     "slow-latency": synced.LONE_PRODUCER,
+    "quiet-sync": synced.QUIET_PRODUCER,
     "librdkafka": clients.LIBRDKAFKA,
     "java": clients.JAVA,
     "java-commits": clients.JAVA_COMMITS,

@@ -1,9 +1,12 @@
 """Produce to a topic with `flush.messages=1`, whose records survive power loss once acknowledged."""
 
 import os
+import statistics
 import tempfile
+import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -12,7 +15,7 @@ from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Case, Measure, Workload
 from benchmarks.compare.results import OURS, PEER, Figures
 from benchmarks.compare.slow_disk import delayed_syncs
-from benchmarks.compare.topics import broker_config
+from benchmarks.compare.topics import broker_config, temporary_topic
 from benchmarks.compare.workloads import clients, raw
 from benchmarks.tables import BOTH_SYNC, ONLY_BARNABAS_SYNCS
 from benchmarks.traffic import BenchmarkError, Produce, batch
@@ -21,6 +24,7 @@ CONFIGS = {"flush.messages": "1"}
 SLOW_SYNC_MS = 5
 LONE_SETTINGS = ("linger.ms=0", "linger.ms=0 max.in.flight=5")
 LONE_RATE = 500
+WIDE_PARTITIONS, QUIET_PAUSE_S, QUIET_SAMPLES_MIN = 100, 0.003, 20
 LIMIT_SHARE = 0.3
 """How long the bare loop runs, as a share of a round."""
 SHAPES = {
@@ -105,6 +109,36 @@ def lone_producer(setting: str, broker: Broker) -> Iterator[Measure]:
 
 
 @contextmanager
+def beside_wide_producer(partitions: int, delay_ms: int, broker: Broker) -> Iterator[Measure]:
+    def write_widely(must_stop: threading.Event) -> None:
+        while not must_stop.is_set():
+            wide.send(to_all)
+
+    def measure(seconds: float) -> Figures:
+        must_stop, times_us = threading.Event(), []
+        with delayed_syncs(broker.directory, delay_ms), ThreadPoolExecutor(1) as pool:
+            writing, end = pool.submit(write_widely, must_stop), time.monotonic() + seconds
+            try:
+                while len(times_us) < QUIET_SAMPLES_MIN or time.monotonic() < end:
+                    time.sleep(QUIET_PAUSE_S)
+                    began = time.monotonic()
+                    quiet.send(to_one)
+                    times_us.append((time.monotonic() - began) * 1e6)
+            finally:
+                must_stop.set()
+            writing.result()
+        if min(times_us) < delay_ms * 1000:
+            raise BenchmarkError("the responses did not wait for delayed syncs")
+        percentiles = statistics.quantiles(times_us, n=100, method="inclusive")
+        return {"p50_us": percentiles[49], "p99_us": percentiles[98]}
+
+    with temporary_topic(broker, partitions, CONFIGS) as wide, temporary_topic(broker, 1, CONFIGS) as quiet:
+        to_all, to_one = Produce(partitions, 1).request(wide.id), Produce(1, 1).request(quiet.id)
+        wide.send(to_all), quiet.send(to_one)  # a partition's first append syncs its metadata
+        yield measure
+
+
+@contextmanager
 def syncing(case: Case, broker: Broker) -> Iterator[Measure]:
     """Run a case while the broker syncs all its topics, also the internal ones."""
     with broker_config(broker, "log.flush.interval.messages", "1"), case(broker) as measure:
@@ -161,6 +195,19 @@ LONE_PRODUCER = Workload(
     repeated_cases=(f"One producer, {LONE_SETTINGS[0]}",),
     warm_up_s=5,
     round_factor=2,
+)
+QUIET_PRODUCER = Workload(
+    title="A quiet producer beside a wide one",
+    method=f"One connection keeps sending a request with a record for each of {WIDE_PARTITIONS} partitions."
+    f" Another sends one record to its own topic, waits for the response, and pauses {QUIET_PAUSE_S * 1000:g} ms."
+    " The table has its round trips. Both topics have `flush.messages=1`, and each sync first sleeps for the"
+    " time that the case names.",
+    syncs=BOTH_SYNC,
+    metrics=clients.LATENCIES,
+    cases={f"Syncs of {ms} ms": partial(beside_wide_producer, WIDE_PARTITIONS, ms) for ms in (2, 20)},
+    warm_up_s=5,
+    rounds_s=30,
+    round_factor=4,
 )
 BOTH = Workload(
     title="Real clients, both brokers syncing",
