@@ -8,6 +8,7 @@ import pytest
 
 from barnabas.base.timeline import Timeline
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, read_lines, write_offsets
+from barnabas.storage.loading.directory_loading import OnlyCopy
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
@@ -30,7 +31,7 @@ class GroupCommitHarness:
         operations: disk operations since `watch`.
     """
 
-    def __init__(self, **config: Any) -> None:
+    def __init__(self, run: int = 0, **config: Any) -> None:
         self.clock = ManualClock(FIRST_TIMESTAMP)
         self.disk = MemoryDisk(self.clock)
         self.config = LogConfig(**{"segment_bytes": 3 * SIZE, "flush_messages": 1, **config})
@@ -38,15 +39,20 @@ class GroupCommitHarness:
         self.syncs: Given = []
         self.operations: list[str] = []
         self.released: list[Log] = []
-        self.start()
+        self.start(run)
 
-    def start(self) -> None:
+    def start(self, run: int = 0) -> None:
+        """With a run, the broker is a standalone one."""
         self.manager = LogManager(
             disk=self.disk, clock=Timeline(self.clock), entropy=ZeroEntropy(), directories=["/a"],
             config_for=lambda _: self.config,
             run_blocking=lambda work, done: self.others.append((work, done)),
             run_syncs=lambda work, done: self.syncs.append((work, done)),
         )  # fmt: skip
+        if run:
+            self.manager.only_copy = OnlyCopy(
+                last_run=run - 1, run=run, had_log=lambda _: False, deleted_topic_ids=()
+            )
         self.manager.start()
         self.manager.registry.group_commit.on_released = self.released.append
 
@@ -134,6 +140,19 @@ def test_a_running_brokers_checkpoint_still_vouches_for_its_last_batch() -> None
     machine.start()
     assert list(machine.manager.registry.damaged.unopened) == [("t", 0)], "damage was taken for a torn end"
     assert machine.disk.size(path) == 3 * SIZE - 1
+
+
+def test_a_record_that_was_synced_just_before_a_kill_is_not_taken_for_a_torn_end() -> None:
+    """This is why each sync is noted. With one note a second, startup would cut off the last two records."""
+    machine = GroupCommitHarness(run=1, segment_bytes=9 * SIZE)
+    for _ in range(3):
+        path = machine.log(batches=1).segments.active.path(".log")
+        end_all(machine.syncs)
+    machine.disk.open(path).write_at(2 * SIZE - 1, [b"\xff"])
+    machine.disk.crash(random.Random(0), keep_all=True)
+    machine.start(run=2)
+    assert machine.disk.size(path) == 3 * SIZE
+    assert "wrong checksum" in machine.manager.registry.damaged.reasons()["t", 0]
 
 
 def test_a_roll_at_an_uncheckpointed_recovery_point_lowers_that_point_instead_of_syncing() -> None:
