@@ -27,7 +27,7 @@ SEGMENT = f"t-0/{0:020}.log"
 MARKER = ".kafka_cleanshutdown"
 
 
-@pytest.mark.parametrize("name", ["EIO", "ENOMEM", "EPERM", "EINVAL", "EOPNOTSUPP"])
+@pytest.mark.parametrize("name", ["EIO", "ENOMEM", "EPERM", "EINVAL", "EOPNOTSUPP", "ENOENT"])
 @pytest.mark.parametrize("path", [SEGMENT, "t-0"], ids=["segment", "directory"])
 def test_a_sync_that_fails_once_is_neither_repeated_nor_acknowledged(tmp_path, before_sync, path, name):
     broker, now_ms = ThreadedBroker(tmp_path, SYNCS), int(time.time() * 1000)

@@ -85,10 +85,10 @@ class PendingDeletions:
         def work() -> None:
             for directory in dict.fromkeys(one.rpartition("/")[0] for one in paths if one.endswith(_SEGMENT)):
                 try:
-                    _sync_start(disk, directory)
+                    # Otherwise a power failure would make the deleted segments look lost.
+                    sync_start(disk, directory, with_name=True)
                 except OSError as error:
-                    if error.errno not in (errno.ENOENT, errno.ENOSPC, errno.EDQUOT):
-                        errors.append((f"{directory}/{SYNCED_FILE}", error))
+                    errors.append((f"{directory}/{SYNCED_FILE}", error))
             for path in paths:
                 try:
                     remove_tree(disk, path)
@@ -112,12 +112,6 @@ class PendingDeletions:
                 self.on_error(path, error)
         if not self._in_run:  # otherwise the loop in `run` continues
             self.run(self._now_ms)
-
-
-def _sync_start(disk: Disk, directory: str) -> None:
-    """Sync the note of a log start offset, or after a power failure its deleted segments would look lost."""
-    if sync_start(disk, directory):
-        disk.sync_dir(directory)
 
 
 def remove_tree(disk: Disk, path: str) -> None:

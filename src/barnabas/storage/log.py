@@ -292,7 +292,7 @@ class Log:
         return True
 
     def report_if_removed(self, segment: LogSegment) -> bool:
-        """Record a finding if a segment's log file is gone from a directory that is still there."""
+        """Record a finding if a segment's log file is gone from a log directory that is still there."""
         if not segment.is_removed():
             return False
         self.watch.notify()  # even if that place has a finding already
@@ -934,6 +934,9 @@ class Log:
             error = directory.absence()
         if error is not None:
             raise directory.failed(error, f"flushing {self.name}") from error
+        if work.missing_directory == self.path:  # deleting or moving a log changes its path
+            self.report_if_removed(self.segments.active)
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{self.path} is missing")
         point = self.recovery_point
         is_same_log = self.durability.finish(work)
         if self.recovery_point > point and self.run is not None:
@@ -955,6 +958,11 @@ class Log:
         finally:
             if self.durability.held is None:  # with flush.messages, the next sync is probably soon
                 self._close_synced_file()
+
+    def reopen_offsets_note(self) -> None:
+        """Do `note_offsets` in a new file, because the open one was removed."""
+        self._close_synced_file()
+        self.note_offsets()
 
     def _close_synced_file(self) -> None:
         if (file := self._synced_file) is not None:

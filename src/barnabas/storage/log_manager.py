@@ -50,6 +50,8 @@ _STARTUP_BYTES_RANGE = 2 * 1024 * 1024, 1024 * 1024 * 1024
 
 _REMOVAL_CHECKS_PER_SECOND = 100
 """Each is a stat on the event loop, which an idle broker with many logs should not notice."""
+_REMOVAL_FOUND_WITHIN_S = 5
+"""A broker with more logs checks more each second, because it acknowledges writes to a removed file."""
 
 
 class LogManager:
@@ -377,7 +379,8 @@ class LogManager:
     def _find_removed_segments(self) -> Steps[None]:
         """Check the next logs' active segments, because writes and syncs of a removed file succeed."""
         self._unchecked = self._unchecked or list(self.registry.logs)
-        for _ in range(min(len(self._unchecked), _REMOVAL_CHECKS_PER_SECOND)):
+        count = max(_REMOVAL_CHECKS_PER_SECOND, -(-len(self.registry.logs) // _REMOVAL_FOUND_WITHIN_S))
+        for _ in range(min(len(self._unchecked), count)):
             known = self.registry.logs.get(self._unchecked.pop())
             if known is not None and known.directory.online and known.segments.active.has_descriptor:
                 known.report_if_removed(known.segments.active)

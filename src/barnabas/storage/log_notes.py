@@ -5,6 +5,7 @@ synced end counts only for the run that wrote it, and the log start is one of th
 """
 
 import errno
+import logging
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,6 +17,8 @@ from barnabas.protocol.checksum import crc32c
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.segment import TRANSACTION_INDEX_SUFFIX, LogSegment
 from barnabas.system.disk import Disk, DiskFile, rewrite
+
+_log = logging.getLogger(__name__)
 
 PREFIX = ".barnabas-"
 SYNCED_FILE = PREFIX + "synced"
@@ -59,18 +62,29 @@ def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
         file.write_at(0, [encode_synced(run, *offsets)])
 
 
-def sync_start(disk: Disk, directory: str, *, only_with_run: bool = False) -> bool:
-    """Sync SYNCED_FILE, and return whether it was. Raises OSError, unless it is missing or the disk full."""
+def sync_start(disk: Disk, directory: str, *, only_with_run: bool = False, with_name: bool = False) -> None:
+    """Sync SYNCED_FILE if there is one. Raises OSError, unless the disk is full: retention must work then.
+
+    Args:
+        with_name: sync the directory too.
+    """
+    path = f"{directory}/{SYNCED_FILE}"
     try:
         if only_with_run and read_synced(disk, directory, last_run=0) is None:
-            return False
-        with closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
+            return
+        with closing(disk.open(path)) as note:
             note.sync()
+        if with_name:
+            disk.sync_dir(directory)
+    except FileNotFoundError:  # from opening it; a sync never raises this
+        return
     except OSError as error:
-        if error.errno not in (errno.ENOENT, errno.ENOSPC, errno.EDQUOT):
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
-        return False
-    return True
+        _log.warning(
+            "%s was not synced: %s; after a power failure, startup may report deleted segments as missing",
+            path, error.strerror,
+        )  # fmt: skip
 
 
 def open_synced(disk: Disk, directory: str) -> DiskFile:

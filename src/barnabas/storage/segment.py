@@ -7,6 +7,7 @@ find its batch. A slice leases the file, so a response in flight survives whatev
 (F22).
 """
 
+import os
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
@@ -160,13 +161,13 @@ class LogSegment:
         return file_stem(self.directory, self.base_offset) + suffix
 
     def is_removed(self) -> bool:
-        """Whether the log file is missing, although the partition's directory is there."""
+        """Whether the log file or its partition's directory is missing, but the log directory is there."""
         path = self.path(LOG_SUFFIX)
         try:
             if not self._disk.exists(path):  # which a failing disk says too
                 self._disk.size(path)
         except OSError as error:
-            return isinstance(error, FileNotFoundError) and self._disk.is_dir(self.directory)
+            return isinstance(error, FileNotFoundError) and self._disk.is_dir(os.path.dirname(self.directory))
         return False
 
     @property

@@ -60,7 +60,7 @@ def sync(fd: int, *, data_only: bool = False) -> None:
 
 def sync_failure(error: OSError) -> OSError:
     """Return the error for a failed sync: EIO in place of any that a caller would retry or ignore."""
-    if error.errno in SHORTAGES or error.errno in features.REFUSED:
+    if error.errno in (errno.ENOENT, *SHORTAGES, *features.REFUSED):
         return OSError(errno.EIO, f"the sync failed: {error.strerror}", error.filename)
     return error
 

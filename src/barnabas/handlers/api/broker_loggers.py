@@ -133,6 +133,7 @@ MODULES: Final = (
     "barnabas.storage.log_cleaner.trouble",
     "barnabas.storage.log",
     "barnabas.storage.log_manager",
+    "barnabas.storage.log_notes",
     "barnabas.storage.log_moves.future_logs",
     "barnabas.storage.log_registry",
     "barnabas.storage.producer_state.states",

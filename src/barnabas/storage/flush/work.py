@@ -32,6 +32,7 @@ class FlushWork:
         cuts_before: the number of truncations.
         names_before: the number of changes to the partition's directory.
         sealed: the base offsets of the sealed segments whose indexes are included.
+        missing_directory: one that `run` did not find. Only the log knows whether the broker removed it.
     """
 
     __slots__ = (
@@ -42,6 +43,7 @@ class FlushWork:
         "cuts_before",
         "directory",
         "log_end",
+        "missing_directory",
         "names_before",
         "sealed",
         "took_us",
@@ -71,6 +73,7 @@ class FlushWork:
         self.names_before = names_before
         self.sealed: list[int] = []
         self.took_us = 0
+        self.missing_directory: str | None = None
 
     @property
     def sync_count(self) -> int:
@@ -130,7 +133,7 @@ class FlushWork:
             try:
                 disk.sync_dir(directory)
             except FileNotFoundError:
-                continue  # the partition was deleted meanwhile
+                self.missing_directory = directory
 
     def try_run(self) -> OSError | None:
         """Do the syncs on this thread, and return any OSError instead of raising it."""

@@ -69,13 +69,19 @@ class DamagedLogs:
         self.quarantined |= loaded.quarantined
 
     def file_is_missing(self, path: str) -> ApiError | None:
-        """Report the removal of an open log's segment, and return the error for whoever needed it."""
+        """Report the removal of an open log's segment or directory, and return the error for its user."""
         folder, name = os.path.split(path)
         key, stem = parse_name(os.path.basename(folder)), name.removesuffix(LOG_SUFFIX)
-        if key is None or key not in self._logs or not is_offset(stem):
+        if key is None or key not in self._logs:
             return None
-        segment = self._logs[key].segments.floor(int(stem))
-        if segment is None or not self._logs[key].report_if_removed(segment):
+        known = self._logs[key]
+        if is_offset(stem):
+            segment = known.segments.floor(int(stem))
+        else:
+            segment = (
+                known.segments.active if folder == known.path and not self._disk.is_dir(folder) else None
+            )
+        if segment is None or not known.report_if_removed(segment):
             return None
         code = ErrorCode.CORRUPT_MESSAGE if segment.sealed else ErrorCode.KAFKA_STORAGE_ERROR
         return ApiError(code, f"{path} is missing")

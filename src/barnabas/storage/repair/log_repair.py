@@ -216,7 +216,6 @@ class LogRepair:
         active = known.segments.active
         ranges, staged = self._ranges(key, known, active), write_back.copy_path(active)
         try:
-            require_room(ranges.disk, known.path, active.size)
             yield from write_back.write_back(known, ranges.require_current)
         except (OSError, LogChangedError) as error:
             with suppress(OSError):

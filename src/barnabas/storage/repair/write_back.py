@@ -2,7 +2,7 @@
 
 The log refuses appends and rolls meanwhile, so the copy has nothing to catch up with. It is made under a
 quarantine name, which startup keeps after a crash, and gets the segment's name once it is synced. Slices and
-syncs in flight finish on the old descriptor.
+syncs in flight finish on the old descriptor. If the partition's whole directory is gone, that is made first.
 """
 
 import errno
@@ -10,14 +10,19 @@ import logging
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
+from itertools import pairwise
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import quarantine
+from barnabas.storage.flush.small_files import replace_durably
 from barnabas.storage.log import Log
+from barnabas.storage.log_notes import SEGMENTS_FILE, SegmentNote, encode_segments
+from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
+from barnabas.storage.partition_metadata import topic_id_content
 from barnabas.storage.repair.ranges import LogChangedError, require_room
 from barnabas.storage.repair.replacement import PIECE_BYTES
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
-from barnabas.system.disk import DiskFile
+from barnabas.system.disk import DiskFile, FileReplacements
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 log = logging.getLogger("barnabas.storage.repair.log_repair")
@@ -28,10 +33,17 @@ def copy_path(segment: LogSegment) -> str:
     return f"{segment.path(LOG_SUFFIX)}.{segment.created_ms}{quarantine.SUFFIX}"
 
 
-def write_back(known: Log, require_current: Callable[[], None] = lambda: None) -> Steps[None]:
+def write_back(
+    known: Log, require_current: Callable[[], None] = lambda: None, *, leaves_room: bool = True
+) -> Steps[None]:
     """Restore the active segment's file. Raises OSError or LogChangedError, and then leaves `copy_path`."""
     segment, disk = known.segments.active, known.directory.disk
     staged, size = copy_path(segment), segment.size
+    known.directory.require_in_place()  # an empty mount point lacks the partition's directory too
+    disk.make_dir(known.path)
+    if leaves_room:
+        require_room(disk, known.path, size)
+    yield from _restore_directory(known, require_current)
     with closing(disk.open(staged, create=True)) as copy:
         for position in range(0, size, PIECE_BYTES):
             source, length = segment.leased, min(PIECE_BYTES, size - position)
@@ -48,6 +60,35 @@ def write_back(known: Log, require_current: Callable[[], None] = lambda: None) -
         raise OSError(errno.EAGAIN, "records were appended during the copy")
     yield from install(known, segment, staged)
     log.warning("%s was removed, and is written back", segment.path(LOG_SUFFIX))
+
+
+def _restore_directory(known: Log, require_current: Callable[[], None]) -> Steps[None]:
+    """If partition.metadata is gone too, so is probably the rest. Restore what shows which segments are lost.
+
+    Without that, a restart could take their offsets for the work of retention or compaction.
+    """
+    disk, files = known.directory.disk, FileReplacements(known.directory.disk)
+    path = f"{known.path}/{PARTITION_METADATA_FILE}"
+    if known.topic_id is None or not known.topic_id_durable or disk.exists(path):
+        return
+
+    def is_current() -> bool:
+        require_current()
+        return True
+
+    notes = []
+    for segment, following in pairwise(known.segments):
+        known.report_if_removed(segment)
+        notes.append(
+            SegmentNote(segment.base_offset, segment.size, following.base_offset, segment.aborts_crc or 0)
+        )
+    yield from in_thread(partial(disk.sync_dir, known.directory.path))
+    require_current()
+    yield from known.leader_epochs.persist_in_steps(disk, is_current)
+    files.add(f"{known.path}/{SEGMENTS_FILE}", encode_segments(notes))
+    files.add(path, topic_id_content(known.topic_id))
+    yield from replace_durably(disk, known.path, files, is_current)
+    known.reopen_offsets_note()
 
 
 def _copy_piece(source: DiskFile, copy: DiskFile, position: int, length: int) -> None:
@@ -67,6 +108,8 @@ def install(known: Log, segment: LogSegment, staged: str) -> Steps[None]:
     segment.adopt_file(staged)
     with suppress(OSError):  # a roll or a shutdown writes them again, and recovery rebuilds them
         segment.write_indexes()
+    if known.durability.held is not None and known.flushes is not None:
+        known.flushes.flush_soon(known)
     yield from in_thread(partial(known.directory.disk.sync_dir, known.path))
 
 
@@ -74,7 +117,6 @@ def write_back_now(known: Log) -> None:
     """Make one attempt on this thread, for a log that no `LogRepair` serves. Raises KAFKA_STORAGE_ERROR."""
     segment, disk = known.segments.active, known.directory.disk
     try:
-        require_room(disk, known.path, segment.size)
         StepRunner().run(write_back(known))
     except (OSError, LogChangedError) as error:
         with suppress(OSError):
@@ -91,7 +133,7 @@ def write_back_before_closing(known: Log) -> bool:
     """Make the last attempt, on this thread and with any room that is left. Return whether it succeeded."""
     segment = known.segments.active
     try:
-        StepRunner().run(write_back(known))
+        StepRunner().run(write_back(known, leaves_room=False))
     except (OSError, LogChangedError) as error:
         log.error(
             "%s was removed and cannot be written back: %s; this replica loses offsets %d to %d, except "
