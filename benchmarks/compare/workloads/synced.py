@@ -199,9 +199,9 @@ LONE_PRODUCER = Workload(
 QUIET_PRODUCER = Workload(
     title="A quiet producer beside a wide one",
     method=f"One connection keeps sending a request with a record for each of {WIDE_PARTITIONS} partitions."
-    f" Another sends one record to its own topic, waits for the response, and pauses {QUIET_PAUSE_S * 1000:g} ms."
-    " The table has its round trips. Both topics have `flush.messages=1`, and each sync first sleeps for the"
-    " time that the case names.",
+    " Another sends one record to its own topic, waits for the response, and pauses"
+    f" {QUIET_PAUSE_S * 1000:g} ms. The table has its round trips. Both topics have `flush.messages=1`, and"
+    " each sync first sleeps for the time that the case names.",
     syncs=BOTH_SYNC,
     metrics=clients.LATENCIES,
     cases={f"Syncs of {ms} ms": partial(beside_wide_producer, WIDE_PARTITIONS, ms) for ms in (2, 20)},
