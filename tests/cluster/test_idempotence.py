@@ -1,10 +1,13 @@
 """A retry of one of a producer's last five batches is recognized; only stored batches are confirmed."""
 
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
+from unittest.mock import Mock
 
 import pytest
 
+from barnabas import native
 from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
@@ -79,6 +82,115 @@ def test_on_a_replicated_partition_only_requests_without_a_producer_id_overlap(
             assert stage.values(1)[1:] == VALUES[:appended]
         stage.run_until(lambda: len(responses) == 8)
         assert stage.values(1)[1:] == VALUES[:8]
+
+
+class WideProducer:
+    """An idempotent producer that has written sequence 0 to each of six partitions on brokers 1 and 2."""
+
+    def __init__(self, stage, transactional_id=None):
+        self.stage, self.transactional_id, self.producer_id = stage, transactional_id, 7
+        stage.create([(1, 2)] * 6, max_message_bytes="1000")
+        if transactional_id:
+            stage.ask(1, requests.find_coordinator(transactional_id, 1)), stage.run_for(500)
+            request = m.InitProducerIdRequest(
+                transactional_id=transactional_id, transaction_timeout_ms=60_000
+            )
+            coordinator = stage.image.partition("__transaction_state", 0).leader
+            self.producer_id = stage.result(coordinator, request).producer_id
+        stage.ask(1, self.request(dict.fromkeys(range(6), 0)))
+
+    def request(self, sequences, value=b"v"):
+        """Return a request with a batch for each partition in `sequences`."""
+        stage = self.stage
+        ids = {"producer_id": self.producer_id, "producer_epoch": 0, "timestamp": stage.clock.wall_ms()}
+        ids["is_transactional"] = self.transactional_id is not None
+        request = requests.produce(
+            stage.topic_id, 0, None, timeout_ms=20_000, transactional_id=self.transactional_id
+        )
+        request.topic_data[0].partition_data = [
+            m.ProduceRequestPartitionProduceData(
+                index=number, records=build_batch([value], base_sequence=sequence, **ids)
+            )
+            for number, sequence in sequences.items()
+        ]
+        return request
+
+    def stored(self, node_id=1):
+        """Return each partition's number of batches after the first."""
+        return [self.stage.partition(node_id, TOPIC, n).log.log_end_offset - 1 for n in range(6)]
+
+
+@contextmanager
+def unreplicated(stage, number):
+    """Keep broker 2 from acknowledging the records that it copies to one partition."""
+    log = stage.partition(2, TOPIC, number).log
+    flushes, log.flushes = log.flushes, Mock()
+    yield
+    log.flushes = flushes
+    flushes.flush_soon(log)
+
+
+def codes(responses):
+    return [one.error_code for response in responses for one in response.responses[0].partition_responses]
+
+
+@pytest.fixture(params=["fast path", "Python path"])
+def stage(request, monkeypatch):
+    if request.param == "Python path":
+        monkeypatch.setattr(native, "extension", None)
+    with Stage(log_flush_interval_messages=1) as stage:
+        yield stage
+
+
+@pytest.mark.parametrize("transactional_id", [None, "x"])
+def test_idempotent_requests_overlap_until_one_shares_a_partition(stage, transactional_id):
+    producer = WideProducer(stage, transactional_id)
+    with stage.holding(2, 1):
+        pipelined = [{0: 1}, {1: 1, 2: 1}, {3: 1}, {4: 1, 2: 2}, {5: 1}]
+        responses = send_together(stage, 1, map(producer.request, pipelined))
+        assert (producer.stored(), responses) == ([1, 1, 1, 1, 0, 0], [])
+    stage.run_until(lambda: len(responses) == 5)
+    assert (producer.stored(), codes(responses)) == ([1, 1, 2, 1, 1, 1], [E.NONE] * 7)
+
+
+def test_a_partition_is_reserved_until_its_response_is_sent_and_no_longer(stage):
+    producer = WideProducer(stage)
+    with unreplicated(stage, 2):
+        with unreplicated(stage, 0):
+            responses = send_together(stage, 1, map(producer.request, [{0: 1}, {1: 1}, {2: 1}, {1: 2}]))
+            assert stage.partition(1, TOPIC, 1).high_watermark == 2
+            assert (producer.stored()[1], responses) == (1, [])
+        stage.run_for(100)
+        assert (producer.stored()[1], len(responses)) == (2, 2)
+
+
+def test_a_retried_batch_reserves_its_partition_and_a_refused_request_stops_the_overlap(stage):
+    producer = WideProducer(stage)
+    with stage.holding(2, 1):
+        send_together(stage, 1, [producer.request({0: 1})])
+        repeated = send_together(stage, 1, map(producer.request, [{0: 1}, {0: 2}]))
+        pipelined = [
+            producer.request({1: 1}),
+            producer.request({2: 1}, bytes(2000)),
+            producer.request({3: 1}),
+        ]
+        refused = send_together(stage, 1, pipelined)
+        assert producer.stored() == [1, 1, 0, 0, 0, 0]
+    stage.run_until(lambda: len(repeated + refused) == 5)
+    assert (codes(repeated), codes(refused)) == ([E.NONE] * 2, [E.NONE, E.MESSAGE_TOO_LARGE, E.NONE])
+
+
+def test_overlapping_requests_leave_the_next_leader_a_gap_in_each_partition(stage):
+    producer = WideProducer(stage)
+    in_flight = [producer.request({number: sequence}) for sequence in (1, 2) for number in (0, 1)]
+    with unreplicated(stage, 0), unreplicated(stage, 1):
+        assert send_together(stage, 1, in_flight) == []
+        stage.kill(1)
+    stage.wait_for_isr(2)
+    stage.ask(2, requests.set_config(2, TOPIC, "min.insync.replicas", "1")), stage.run_for(100)
+    assert producer.stored(2)[:2] == [1, 1]
+    assert codes([stage.ask(2, producer.request({0: 3, 1: 3}))]) == [E.OUT_OF_ORDER_SEQUENCE_NUMBER] * 2
+    assert retried(stage, 2, in_flight) == [(E.NONE, 1), (E.NONE, 1), (E.NONE, 2), (E.NONE, 2)]
 
 
 def test_five_idempotent_requests_share_a_sync_on_a_partition_without_other_replicas():

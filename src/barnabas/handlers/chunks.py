@@ -132,7 +132,7 @@ class _ChunkContext(RequestContext[NodeServices]):
             self.hold(joined.size_bytes - before)
         yield None
 
-    def allow_pipelining(self, **_: bool) -> None:
+    def allow_pipelining(self, **_: object) -> None:
         if self._resume:
             self._resume.pop()(None)
 

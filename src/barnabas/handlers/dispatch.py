@@ -17,6 +17,7 @@ from barnabas.fetch.session_cache import closes_session
 from barnabas.handlers import fast_path
 from barnabas.handlers.api import api_18_api_versions
 from barnabas.handlers.chunks import serve_in_chunks
+from barnabas.handlers.pipeline import may_append_to
 from barnabas.handlers.request import (
     DECODED_FACTOR,
     ENTRY_BYTES,
@@ -37,6 +38,7 @@ from barnabas.timing.steps import StepRunner, Steps, in_thread
 if TYPE_CHECKING:
     from barnabas.handlers.metering import Metering
     from barnabas.net.contracts import ClientConnection
+    from barnabas.net.pipeline import Pipeline
 
 _log = logging.getLogger(__name__)
 
@@ -231,7 +233,7 @@ class Dispatcher[Services: NodeServices = BrokerServices]:
             return
         header = frames.decode_request_header(frame)
         if header.api_key == _PRODUCE and (pipeline := connection.pipeline) is not None:
-            if pipeline.admits(len(frame)):
+            if pipeline.admits(len(frame)) and not self._is_held_back(pipeline, header, frame):
                 connection.deliver_ahead()
             return
         if header.api_key == ApiKey.FETCH:
@@ -247,6 +249,14 @@ class Dispatcher[Services: NodeServices = BrokerServices]:
                 return
         if isinstance(self.services, BrokerServices):
             self.services.fetches.complete_parked_fetches(connection)
+
+    def _is_held_back(self, pipeline: Pipeline, header: frames.RequestHeader, frame: memoryview) -> bool:
+        """Return whether a Produce must wait for the response to an earlier one of a partition (ADR 15)."""
+        if not pipeline.reserved:
+            return False
+        if header.api_version not in ROUTES[ApiKey.PRODUCE].versions:
+            return True
+        return may_append_to(pipeline.reserved, frame, header, self.services.image)
 
 
 def _why_not_served(route: Route, api_version: int) -> str:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import POSTPONED_BATCH_BYTES_MIN
 from barnabas.handlers.decompression import Decompression, Summaries
-from barnabas.handlers.pipeline import pipeline_if_safe
+from barnabas.handlers.pipeline import pipeline_produce
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
@@ -224,4 +224,4 @@ def _respond_when_durable(context: RequestContext, appended: Appended) -> None:
     if not is_complete:
         if len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
             context.hold(ENTRY_BYTES * len(waiting))
-        pipeline_if_safe(context, appended.idempotent)
+        pipeline_produce(context, appended.idempotent)

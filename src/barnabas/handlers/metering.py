@@ -226,11 +226,13 @@ class MeteredContext(RequestContext):
     def pay_for_fetch(self, size_bytes: int) -> bool:
         return self._metering.pay_for_fetch(self.connection, self._buckets[FETCH], size_bytes)
 
-    def allow_pipelining(self, *, is_idempotent: bool = False) -> None:
+    def allow_pipelining(
+        self, *, is_idempotent: bool = False, reserved: Sequence[tuple[str, int]] = ()
+    ) -> None:
         if REQUEST in self._buckets:
             self._charge_time()
         if not any(self._waits.values()):
-            super().allow_pipelining(is_idempotent=is_idempotent)
+            super().allow_pipelining(is_idempotent=is_idempotent, reserved=reserved)
 
     def respond_parts(self, parts: Sequence[Any]) -> None:
         key = self.served.route.spec.key

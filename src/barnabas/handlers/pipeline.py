@@ -1,27 +1,54 @@
-"""Decides whether an idempotent producer's Produce requests may overlap (see `net/pipeline.py`).
+"""Decides which Produce requests may overlap with an idempotent producer's (see `net/pipeline.py`).
 
-They may not if another broker could lead next: its producers rely on the sequence gap that Apache Kafka
-leaves after the one request that is stored but not acknowledged (ADR 15).
+If another broker could lead a partition next, a connection stores one unacknowledged idempotent batch there
+at most. Producers rely on the sequence gap that its successors then leave, as in Apache Kafka (ADR 15). So
+the batch reserves its partition until the response, and requests for other partitions go on.
+
+The next request is checked before it starts, so the rule is the same for the fast path and the Python path.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING
+
+from barnabas.base.errors import DecodeError
+from barnabas.base.limits import INLINE_ENTRIES_MAX
+from barnabas.protocol import messages
 
 if TYPE_CHECKING:
     from barnabas.handlers.request import RequestContext
+    from barnabas.metadata.image import MetadataImage
+    from barnabas.protocol.frames import RequestHeader
     from barnabas.replica.partition import Partition
     from barnabas.replica.produce import AppendPartition
 
 
-def pipeline_if_safe(context: RequestContext, idempotent: Sequence[AppendPartition | Partition]) -> None:
-    """Let the next Produce start while this one waits, unless its batches with a producer id forbid that."""
-    if not idempotent or not context.is_whole or have_no_other_replicas(context, idempotent):
-        context.allow_pipelining(is_idempotent=bool(idempotent))
-
-
-def have_no_other_replicas(context: RequestContext, batches: Sequence[AppendPartition | Partition]) -> bool:
-    """Return whether each of the batches' partitions has only one replica."""
+def pipeline_produce(context: RequestContext, idempotent: Sequence[AppendPartition | Partition]) -> None:
+    """Let the next Produce start while this one waits, given its batches that have a producer id."""
     image = context.services.image
-    return all(
-        len(known.replicas) == 1 for one in batches if (known := image.partition(one.topic, one.partition))
-    )
+    reserved = [
+        (one.topic, one.partition)
+        for one in idempotent
+        if (known := image.partition(one.topic, one.partition)) and len(known.replicas) > 1
+    ]
+    context.allow_pipelining(is_idempotent=bool(idempotent), reserved=reserved)
+
+
+def may_append_to(
+    partitions: Container[tuple[str, int]], frame: memoryview, header: RequestHeader, image: MetadataImage
+) -> bool:
+    """Return whether a Produce request names one of these partitions.
+
+    Also True if it is malformed or too large to decode on the event loop, so that it is served in its turn.
+    """
+    try:
+        request, _ = messages.ProduceRequest.decode_from(
+            frame, header.api_version, header.body_offset, objects_max=INLINE_ENTRIES_MAX
+        )
+    except DecodeError:
+        return True
+    for topic in request.topic_data:
+        by_id = image.topics_by_id.get(topic.topic_id)
+        name = by_id.name if by_id else topic.name
+        if any((name, one.index) in partitions for one in topic.partition_data):
+            return True
+    return False

@@ -315,13 +315,19 @@ class RequestContext[Services: NodeServices = BrokerServices]:
         self.connection.complete_without_response()
         self._is_sent()
 
-    def allow_pipelining(self: RequestContext, *, is_idempotent: bool = False) -> None:
-        """Let the connection's next Produce start while this one, already appended, waits to respond."""
+    def allow_pipelining(
+        self: RequestContext, *, is_idempotent: bool = False, reserved: Sequence[tuple[str, int]] = ()
+    ) -> None:
+        """Let the connection's next Produce start while this one, already appended, waits to respond.
+
+        Args:
+            reserved: a Produce for any of these partitions starts only after this one's response.
+        """
         connection = self.connection
         if self.is_whole:
             if connection.pipeline is None:
                 connection.pipeline = Pipeline(connection, is_clustered=self.services.replication is not None)
-            connection.pipeline.add(self, is_idempotent=is_idempotent)
+            connection.pipeline.add(self, is_idempotent=is_idempotent, reserved=reserved)
             connection.show_waiting()
 
     def leader_endpoints(

@@ -25,7 +25,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.api.new_partitions import is_opened_by_produce
 from barnabas.handlers.brokers import NamedLeaders
-from barnabas.handlers.pipeline import pipeline_if_safe
+from barnabas.handlers.pipeline import pipeline_produce
 from barnabas.handlers.request import RequestContext
 from barnabas.native import extension
 from barnabas.protocol import messages
@@ -257,7 +257,7 @@ class _PendingProduce:
             return
         if self.transactional:  # it may have waited for the coordinator
             context.drop_if_disconnected()
-        pipeline_if_safe(context, [one for one in partitions if _has_producer_id(one.records)])
+        pipeline_produce(context, [one for one in partitions if _has_producer_id(one.records)])
 
     def respond(self, outcome: AppendOutcome) -> None:
         """Send the response. With acks=0 send none, and close the connection if a partition failed (P1)."""
