@@ -30,7 +30,7 @@ from barnabas.storage.repair.damaged_logs import DamagedLogs
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
-from barnabas.system.worker import RunBlocking
+from barnabas.system.worker import JobLimiter, RunBlocking
 from barnabas.timing.shared_work import SharedWork
 from barnabas.timing.steps import Steps
 
@@ -70,8 +70,13 @@ class LogRegistry:
     ) -> None:
         self._clock = clock
         self._entropy = entropy
-        self._run_syncs = run_syncs
-        self._topic_id_writes = SharedWork(run_syncs)
+        # A new topic or leader needs these syncs for all its partitions at once, on threads that appends use.
+        self._preparing_syncs = {
+            directory: JobLimiter(run_syncs, config.flush_threads_per_data_dir) for directory in directories
+        }
+        self._topic_id_writes = {
+            directory: SharedWork(syncs.run) for directory, syncs in self._preparing_syncs.items()
+        }
         self.config = config
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
@@ -292,7 +297,7 @@ class LogRegistry:
                 changed.finish_flush(work, error)
             then(None)
 
-        self._run_syncs(work.run, done)
+        self._preparing_syncs[changed.directory].run(work.run, done)
 
     def store_topic_id(self, new: Log, then: Callable[[None], None]) -> None:
         """Make a log's partition.metadata durable on a sync thread, then call back, even after an error.
@@ -305,7 +310,7 @@ class LogRegistry:
             with suppress(ApiError):
                 yield from new.store_topic_id(lambda: self.logs.get(key) is new)
 
-        self._topic_id_writes.run(new, steps, then)
+        self._topic_id_writes[new.directory].run(new, steps, then)
 
     @property
     def copying(self) -> set[TopicPartition]:
