@@ -2,6 +2,10 @@
 
 A request names only the partitions whose position changed, and a response only those with something new, so
 idle partitions cost nothing. A partition that fails leaves the session for a while; the others go on.
+
+Each partition's part of a response is handled on its own, so their waits for the disk or the leader overlap.
+The next request waits briefly for them all, and for their syncs. Then it leaves out those that are not ready,
+and each rejoins the session when it is.
 """
 
 from __future__ import annotations
@@ -11,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.base.retries import next_backoff
@@ -42,7 +46,10 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
 
-_SYNC_CHECK_MS: Final = 50
+_READY_WAIT_MS: Final = 50
+"""How long a request waits for partitions that are not ready. Most syncs end sooner, which saves the two
+requests by which a partition leaves and rejoins the session."""
+
 _FIRST_BACKOFF_MS: Final = 10
 
 _METADATA_IN_TRANSIT: Final = (
@@ -65,6 +72,8 @@ class Following:
     Attributes:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: how far the log end offset is below the leader's high watermark.
+        is_paused: requests leave it out until `_resume`.
+        has_prepared: its last records were dropped for `_prepare_write`, so the next are appended.
         is_restoring: the replica's state is being rebuilt from tiered storage.
         confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
@@ -81,6 +90,7 @@ class Following:
     lag: int = 0
     backoff_ms: int = 0
     is_paused: bool = False
+    has_prepared: bool = False
     is_restoring: bool = False
     has_fetched: bool = False
     problem: str | None = None
@@ -93,6 +103,15 @@ class Following:
 
 class _DoubtfulGapError(Exception):
     """The first fetched batch follows a gap, and nothing shows yet that the gap is real."""
+
+
+class _Wakeup(NamedTuple):
+    """A watcher of a log that resumes waiting steps."""
+
+    resume: Callable[[None], None]
+
+    def changed(self) -> None:
+        self.resume(None)
 
 
 class ReplicaFetcher:
@@ -137,18 +156,21 @@ class ReplicaFetcher:
             replica_state=m.FetchRequestReplicaState(
                 replica_id=replicas.local_id, replica_epoch=broker_epoch
             ),
-            max_wait_ms=settings.integer("replica.fetch.wait.max.ms"),
             min_bytes=settings.integer("replica.fetch.min.bytes"),
             max_bytes=settings.integer("replica.fetch.response.max.bytes"),
             session_epoch=INITIAL_EPOCH,
         )
+        self._max_wait_ms = settings.integer("replica.fetch.wait.max.ms")
         self._partition_max_bytes = settings.integer("replica.fetch.max.bytes")
         self._timeout_ms = settings.integer("replica.socket.timeout.ms")
         self._lag_max_ms = settings.integer("replica.lag.time.max.ms")
         self._changed: dict[Key, None] = {}  # to be named or forgotten by the next request
         self._is_running = False
         self._backoff_ms = 0
-        self._sync_wait: Timer | None = None
+        self._needs_full_fetch = False
+        self._busy: set[Following] = set()  # their work waits for the disk or the leader
+        self._ready_wait: Timer | None = None
+        self._ready_deadline_ms = 0
 
     def add(self, partition: Partition) -> None:
         """Follow a partition in its current leader epoch."""
@@ -157,7 +179,7 @@ class ReplicaFetcher:
         if known is None or known.leader_epoch != partition.leader_epoch:
             one = self.following[key] = Following(partition, key, partition.leader_epoch)
             partition.is_stuck = lambda: one.problem is not None
-            self._resume([one])
+            self._resume(one)
 
     def remove(self, partition: Partition) -> None:
         """Stop following a partition; what is in flight for it is discarded."""
@@ -170,14 +192,14 @@ class ReplicaFetcher:
         self.following.clear()
         self._channel.close()
 
-    def _resume(self, partitions: list[Following]) -> None:
-        for following in partitions:
-            following.is_paused = False
-            self._changed[following.key] = None
+    def _resume(self, one: Following) -> None:
+        one.is_paused = False
+        self._changed[one.key] = None
         if not self._is_running:
             self._is_running = True
             self._call_later(0, self._fetch)
         else:
+            self.changed()
             self._end_parked_fetch()
 
     def _end_parked_fetch(self) -> None:
@@ -197,9 +219,8 @@ class ReplicaFetcher:
 
     def _fetch(self) -> None:
         request, following = self._request, self.following
-        if all(one.is_paused for one in following.values()):
-            self._is_running = False
-            return
+        if self._needs_full_fetch:
+            self._needs_full_fetch, request.session_epoch = False, INITIAL_EPOCH
         is_full = request.session_epoch == INITIAL_EPOCH
         if is_full:
             # Those that advanced go last, so that all get a share of the byte limit without a session too.
@@ -209,15 +230,15 @@ class ReplicaFetcher:
         named, forgotten, unstored = defaultdict(list), defaultdict(list), []
         for key in following if is_full else self._changed:
             one = following.get(key)
+            if one is not None and not one.is_paused and not self._is_ready(one):
+                if self._wait_until_ready(one):
+                    return
+                self._pause_until_ready(one)
             if one is None or one.is_paused or (one.lag and self._pause_if_throttled(one)):
                 if not is_full:
                     forgotten[key[0]].append(key[1])
                 continue
             log = one.partition.log
-            if log.durability.held is not None:
-                log.watch.add(self)  # a fetch would acknowledge unsynced records
-                self._sync_wait = self._call_later(_SYNC_CHECK_MS, self.changed)
-                return
             one.requested, one.reported_start = log.log_end_offset, one.partition.stored_log_start()
             if one.reported_start < log.log_start_offset and not one.is_storing_start:
                 unstored.append(one)
@@ -231,11 +252,16 @@ class ReplicaFetcher:
                     partition_max_bytes=self._partition_max_bytes,
                 )
             )
+        if all(one.is_paused for one in following.values()):
+            self._is_running = False
+            return
         self._changed = {}
         request.topics = [m.FetchRequestFetchTopic(topic_id=t, partitions=p) for t, p in named.items()]
         request.forgotten_topics_data = [
             m.FetchRequestForgottenTopic(topic_id=t, partitions=p) for t, p in forgotten.items()
         ]
+        # Busy partitions' requests queue behind this one, and on a Kafka leader nothing ends it early.
+        request.max_wait_ms = min(self._max_wait_ms, _READY_WAIT_MS) if self._busy else self._max_wait_ms
         self._send(request, self._received)
         if unstored:
             self._store_starts(unstored)
@@ -253,17 +279,40 @@ class ReplicaFetcher:
             one.is_storing_start = True
         self._replicas.store_log_starts([one.partition for one in partitions], done)
 
+    def _is_ready(self, one: Following) -> bool:
+        """Whether a request may name a partition: its fetch offset must acknowledge only synced records."""
+        return one not in self._busy and one.partition.log.durability.held is None
+
+    def _wait_until_ready(self, one: Following) -> bool:
+        """Postpone the request for a partition that is not ready; return False if it has waited enough."""
+        wait_ms = self._ready_deadline_ms - self._replicas.clock.monotonic_ms()
+        if wait_ms <= 0:
+            return False
+        one.partition.log.watch.add(self)
+        self._ready_wait = self._call_later(wait_ms, self.changed)
+        return True
+
     def changed(self) -> None:
-        """Fetch again, if the fetcher waits for a log's sync."""
-        if (timer := self._sync_wait) is not None:
-            self._sync_wait = None
+        """Try the request again, if it waits for a partition that is not ready."""
+        if (timer := self._ready_wait) is not None:
+            self._ready_wait = None
             timer.cancel()
             self._call_later(0, self._fetch)
+
+    def _pause_until_ready(self, one: Following) -> None:
+        one.is_paused = True
+        if one not in self._busy:
+            self._start(one, self._wait_for_sync(one))
+
+    def _wait_for_sync(self, one: Following) -> Steps[None]:
+        log = one.partition.log
+        while log.durability.held is not None and self.following.get(one.key) is one:
+            yield from wait_for(lambda resume: log.watch.add(_Wakeup(resume)))
 
     def _pause_if_throttled(self, one: Following) -> bool:
         if wait_ms := self._throttle.wait_ms(one.partition, self._replicas.local_id):
             one.is_paused, one.requested = True, -1
-            self._call_later(wait_ms, partial(self._resume, [one]))
+            self._call_later(wait_ms, partial(self._resume, one))
         return one.is_paused
 
     def _next_backoff_ms(self, backoff_ms: int) -> int:
@@ -304,39 +353,64 @@ class ReplicaFetcher:
         self._replicas.steps.run(self._process(response))
 
     def _process(self, response: m.FetchResponse) -> Steps[None]:
-        paused: dict[int, list[Following]] = defaultdict(list)
         for topic in response.responses:
             for data in topic.partitions:
                 one = self.following.get((topic.topic_id, data.partition_index))
-                if one is None:
+                if one is None or one in self._busy:
                     continue
                 if one.requested != one.partition.log.log_end_offset:
                     # The session would never repeat the high watermark that is discarded here.
-                    self._request.session_epoch = INITIAL_EPOCH
+                    self._needs_full_fetch = True
                     continue
-                try:
-                    if data.error_code:
-                        yield from self._recover(one, data.error_code)
-                    elif (diverging := data.diverging_epoch).end_offset >= 0:
-                        offset = one.partition.divergence(diverging.epoch, diverging.end_offset)
-                        yield from self._truncate(one, offset, diverging.end_offset)
-                    else:
-                        if data.records:
-                            yield from self._prepare_write(one)
-                        if (start := _earlier_start(one.partition, data.records)) is not None:
-                            yield from self._restart(one, start)
-                        data.records = _rest_of_dropped(one.partition.log, data.records) or data.records
-                        try:
-                            self._apply(one, data)
-                        except _DoubtfulGapError:
-                            yield from self._confirm_gap(one, data)
-                except Exception as error:
-                    self._pause(one, error)
-                    paused[one.backoff_ms].append(one)
+                self._start(one, self._handle(one, data))
                 yield None
-        for backoff_ms, partitions in paused.items():
-            self._call_later(backoff_ms, partial(self._resume, partitions))
+        self._ready_deadline_ms = self._replicas.clock.monotonic_ms() + _READY_WAIT_MS
         self._fetch()
+
+    def _start(self, one: Following, work: Steps[None]) -> None:
+        """Run work on a partition without waiting for it. Most work ends before this returns."""
+        self._busy.add(one)
+        self._replicas.steps.run(self._run(one, work))
+        if one in self._busy:
+            self._changed[one.key] = None
+
+    def _run(self, one: Following, work: Steps[None]) -> Steps[None]:
+        try:
+            yield from work
+        except Exception as error:
+            self._pause(one, error)
+            self._call_later(one.backoff_ms, partial(self._resume, one))
+        else:
+            if one.is_paused:
+                self._resume(one)
+        finally:
+            self._busy.remove(one)
+        self.changed()
+
+    def _handle(self, one: Following, data: Any) -> Steps[None]:
+        """Act on one partition's part of a response."""
+        log = one.partition.log
+        if data.error_code:
+            yield from self._recover(one, data.error_code)
+        elif (diverging := data.diverging_epoch).end_offset >= 0:
+            offset = one.partition.divergence(diverging.epoch, diverging.end_offset)
+            yield from self._truncate(one, offset, diverging.end_offset)
+        elif data.records and not (one.has_prepared or _is_writable(log)):
+            # They are fetched again. Kept, they would add up over all partitions that wait for a slow disk.
+            data.records = None
+            yield from self._prepare_write(one)
+            one.has_prepared = True  # if it has failed, the append reports why
+            self._changed[one.key] = None
+        else:
+            one.has_prepared = False
+            if (start := _earlier_start(one.partition, data.records)) is not None:
+                data.records = bytes(data.records)  # a view would keep the whole response in memory
+                yield from self._restart(one, start)
+            data.records = _rest_of_dropped(log, data.records) or data.records
+            try:
+                self._apply(one, data)
+            except _DoubtfulGapError:
+                yield from self._confirm_gap(one, data)
 
     def _prepare_write(self, one: Following) -> Steps[None]:
         """Sync the topic id and any truncation, so that an append is quick.
@@ -453,7 +527,7 @@ class ReplicaFetcher:
                 "%s: log end offset moved from %d to %d to match broker %d",
                 log.name, one.requested, log.log_end_offset, self._leader_id,
             )  # fmt: skip
-        self._request.session_epoch = INITIAL_EPOCH  # a full response brings the high watermark again
+        self._needs_full_fetch = True  # a full response brings the high watermark again
         self._replicas.bounds_moved(one.partition)
 
     def _recover(self, one: Following, code: int) -> Steps[None]:
@@ -529,6 +603,11 @@ def epoch_end_request(name: tuple[str, int], epoch: int, current_epoch: int, rep
     )
     topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=name[0], partitions=[partition])
     return m.OffsetForLeaderEpochRequest(replica_id=replica_id, topics=[topic])
+
+
+def _is_writable(log: Log) -> bool:
+    """Whether an append needs no sync first."""
+    return log.topic_id_durable and not log.durability.is_cut_unsynced
 
 
 def _without_doubt(one: Following, records: Buffer) -> Buffer:
