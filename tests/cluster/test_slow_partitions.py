@@ -126,8 +126,8 @@ def test_r9_a_truncation_whose_sync_hangs_stops_no_other_partition(stage):
 
 
 def test_a_partition_rejoins_soon_although_the_leader_never_ends_a_parked_fetch_early(stage, monkeypatch):
-    monkeypatch.setattr(ReplicaFetcher, "_end_parked_fetch", lambda _: None)
     topic_id = create_slow_topic(stage, [(1, FOLLOWER)])
+    monkeypatch.setattr(ReplicaFetcher, "_end_parked_fetch", lambda _: None)
     with hanging_syncs(stage, lambda: stage.send(1, slow_request(stage, topic_id))):
         pass
     stage.run_for(120)  # of simulated time, and less than is left of replica.fetch.wait.max.ms
