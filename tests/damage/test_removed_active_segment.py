@@ -102,7 +102,7 @@ def test_it_is_written_back_in_a_log_that_is_unused_since_its_move():
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)
-    log.continue_in(log.directory, log.path)
+    log.continue_in(log.directory, log.path, log.log_end_offset_metadata)
     harness.disk.unlink(log.segments.active.path(".log"))
     assert log.segments.active.needs_write_back()
 

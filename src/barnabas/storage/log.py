@@ -16,6 +16,7 @@ import errno
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -125,6 +126,7 @@ class Log:
     """
 
     __slots__ = (
+        "_release_pauses",
         "_synced_file",
         "before_deletion",
         "cleaning",
@@ -201,6 +203,7 @@ class Log:
         self.flushes: FlushTaker | None = None
         self.run: int | None = None
         self._synced_file: DiskFile | None = None
+        self._release_pauses = 0
         self.moves = 0
         self.damage: LogDamage | None = None
         self.on_damage: Callable[[Log, bool], None] | None = None
@@ -848,8 +851,12 @@ class Log:
             segment.directory = path
         self._update_paths(path)
 
-    def continue_in(self, directory: LogDirectory, path: str) -> None:
-        """Switch to `path`, an identical and fully synced copy in another log directory (KIP-113)."""
+    def continue_in(self, directory: LogDirectory, path: str, synced_end: LogOffsetMetadata) -> None:
+        """Switch to `path`, an identical copy in another log directory (KIP-113).
+
+        Args:
+            synced_end: the log end offset when the copy was last synced. The next flush syncs the rest.
+        """
         self.end_cleaning()
         self.is_idle = False
         self.directory = directory
@@ -857,7 +864,13 @@ class Log:
         for segment in self.segments:
             segment.continue_in(path)
         self._update_paths(path)
-        self.durability.continue_in(self.log_end_offset)
+        durability = self.durability
+        durability.lower(self.log_end_offset)  # so that a running sync of the old files counts for nothing
+        durability.continue_in(synced_end.message_offset)
+        durability.is_cut_unsynced = False
+        for segment, following in pairwise(self.segments.from_floor(synced_end.segment_base_offset)):
+            durability.sealed(segment, following.base_offset)
+            durability.names_unsynced = True
         with suppress(OSError):  # its next use reports the error
             _ = self.segments.active.leased  # only an open file can be written back if it is removed
 
@@ -978,8 +991,21 @@ class Log:
         """Return the work that syncs the last truncation, for `finish_flush`; None if it is synced."""
         return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
 
+    def pause_releases(self) -> None:
+        """Keep withholding what `flush.messages` withholds, even once it is synced. Calls may nest."""
+        self._release_pauses += 1
+
+    def resume_releases(self) -> None:
+        """End one `pause_releases`. The next sync releases the records that have waited."""
+        self._release_pauses -= 1
+        if self.durability.held is not None and self.flushes is not None:
+            with suppress(ApiError):  # the directory is offline, which fails the waiting requests
+                self.flushes.flush_soon(self)
+
     def _release(self, synced_end: LogOffsetMetadata | None) -> None:
         """Let records that `flush.messages` withheld be read and acked, after a sync up to `synced_end`."""
+        if self._release_pauses:
+            return
         durability = self.durability
         if not self.flush_is_due:
             durability.held = None

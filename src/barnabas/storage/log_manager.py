@@ -260,7 +260,7 @@ class LogManager:
             self.registry.checkpoints.write_recovery_points_now(directory)
         if loaded.log_starts_lowered:
             # Once a log is adopted, the old offset would apply to it.
-            self.registry.checkpoints.write_log_starts_now(directory, {})
+            self.registry.checkpoints.write_log_starts_now(directory)
 
     def _sync_recovered(self, directory: LogDirectory) -> None:
         """Sync recovered logs with `flush.messages` or more unsynced records, before serving them."""

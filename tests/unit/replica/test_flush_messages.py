@@ -571,7 +571,7 @@ def test_a_log_moved_during_a_sync_is_unaffected_by_a_failure_of_its_old_disk() 
         content = disk.open_readonly(f"{log.path}/{name}")
         copy = disk.open(f"/other/events-0/{name}", create=True)
         copy.write_at(0, [content.read_at(0, content.size())])
-    log.continue_in(LogDirectory(disk, "/other"), "/other/events-0")
+    log.continue_in(LogDirectory(disk, "/other"), "/other/events-0", log.log_end_offset_metadata)
     broker.syncs.end(error=EIO)
     broker.settle()
     assert not broker.logs.directory.online

@@ -77,10 +77,12 @@ def test_f22_a_slice_from_before_a_move_is_verified_in_its_own_file():
     log = harness.open()
     log.append([batch()], leader_epoch=0)
     records = log.read(0, log.log_end_offset_metadata, 1000).records
-    harness.disk.make_dirs("/other/t-0")
+    harness.disk.make_dirs("/other/t-0", log.log_end_offset_metadata)
     for name in harness.names():
         harness.disk.open(f"/other/t-0/{name}", create=True).write_at(0, [harness.content(name)])
-    log.continue_in(LogDirectory(harness.disk, "/other", lambda *_: None), "/other/t-0")
+    log.continue_in(
+        LogDirectory(harness.disk, "/other", lambda *_: None), "/other/t-0", log.log_end_offset_metadata
+    )
     harness.clock.advance_ms(VERIFIED_FOR_MS)
     log.append([batch()], leader_epoch=0)
     assert records.read() == harness.content(f"{0:020d}.log")

@@ -33,6 +33,7 @@ class LogCheckpoints:
         unopened_marks: their high watermarks, of all directories.
         read_cleaner_offsets: by directory, the cleaner checkpoint as read at startup.
         cleaner_offsets: the first dirty offset of each compacted log.
+        arriving: by directory, the logs that are moving there. It checkpoints their start offsets too.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class LogCheckpoints:
         self.unopened_marks: dict[TopicPartition, int] = {}
         self.read_cleaner_offsets: dict[str, Mapping[TopicPartition, int]] = {}
         self.cleaner_offsets: dict[TopicPartition, int] = {}
+        self.arriving: dict[str, dict[TopicPartition, Log]] = {one.path: {} for one in directories}
         self._cleaned: set[str] = set()  # directories that have a cleaner checkpoint
 
     def load_cleaner_offsets(self, directory: LogDirectory) -> None:
@@ -207,7 +209,7 @@ class LogCheckpoints:
         self._write_others_now(directory, marks)
 
     def _write_others_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
-        self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, self._log_starts(directory))
+        self.write_log_starts_now(directory)
         if directory.path in self._cleaned:
             cleaned = self._cleaner_offsets(directory)
             self.writes.write_now(directory, checkpoint_file.CLEANER_OFFSET_FILE, cleaned)
@@ -221,10 +223,9 @@ class LogCheckpoints:
         points = self._recovery_points(directory)
         self.writes.write_now(directory, checkpoint_file.RECOVERY_POINT_FILE, points)
 
-    def write_log_starts_now(self, directory: LogDirectory, also: Mapping[TopicPartition, int]) -> None:
-        """Checkpoint a directory's log start offsets now, plus those in `also`. Raises OSError."""
-        starts = {**self._log_starts(directory), **also}
-        self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, starts)
+    def write_log_starts_now(self, directory: LogDirectory) -> None:
+        """Write the log start offsets of a directory before returning. Raises OSError."""
+        self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, self._log_starts(directory))
 
     def recovery_point_lowered(self, changed: Log) -> None:
         """Checkpoint a lowered recovery point now, before truncating. Raises KAFKA_STORAGE_ERROR."""
@@ -283,4 +284,6 @@ class LogCheckpoints:
         return self.unopened_points[directory.path] | points
 
     def _log_starts(self, directory: LogDirectory) -> Offsets:
-        return directory_checkpoints.log_starts(self.logs_of(directory), self.unopened_starts[directory.path])
+        logs = self.logs_of(directory)
+        logs |= self.arriving[directory.path]
+        return directory_checkpoints.log_starts(logs, self.unopened_starts[directory.path])

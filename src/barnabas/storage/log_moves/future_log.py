@@ -4,9 +4,15 @@ The files are copied byte for byte, oldest segment first, into `<topic>-<partiti
 step compares the copy with the current segments, to pick up appends, deletions and replacements. Finally the
 same Log object switches to the copy. Its state stays valid, so parked fetches, sessions and coordinators are
 unaffected.
+
+The switch does not sync, so the copy must already be durable up to the last acknowledged record. One step
+therefore syncs the whole copy, at its *sync point*, and from then on the log acknowledges nothing that needs
+a sync. Appends continue, and are copied without a sync. Any other change of the log needs a new sync point.
 """
 
 import errno
+from collections.abc import Iterable
+from typing import NamedTuple
 
 from barnabas.base.errors import ApiError
 from barnabas.storage.checkpoints import checkpoint_file
@@ -14,10 +20,12 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_moves.copy_step import CopyStep, SourceReadError
 from barnabas.storage.log_notes import COPYING_FILE, DAMAGED_FILE, SUSPECT_FILE
+from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import write_topic_id
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, LogSegment, file_stem
+from barnabas.storage.segment_files import sync_files
 from barnabas.system.region import LeasedFile
 
 STEP_BYTES = 1024 * 1024
@@ -28,10 +36,18 @@ REST_BYTES_MAX = 256 * 1024
 
 UNSYNCED_BYTES_MAX = 1024 * 1024
 UNSYNCED_FILES_MAX = 16
-"""The most bytes and files left to sync in the final switch."""
+"""The most bytes and files left to sync at the sync point, while producers wait."""
 
 SYNC_EVERY_BYTES = 64 * 1024 * 1024
 """Keeps a large copy from filling the page cache with dirty pages."""
+
+
+class _SyncPoint(NamedTuple):
+    """The log as it was when its whole copy was synced."""
+
+    end: LogOffsetMetadata
+    start_offset: int
+    epochs: bytes
 
 
 class FutureLog:
@@ -44,10 +60,12 @@ class FutureLog:
     __slots__ = (
         "_copied",
         "_cuts",
+        "_is_new",
         "_limit_doublings",
         "_reached",
         "_repairs",
         "_snapshots",
+        "_sync_point",
         "_unsynced",
         "_unsynced_bytes",
         "_whole",
@@ -69,6 +87,8 @@ class FutureLog:
         self._unsynced_bytes = 0
         self._cuts, self._repairs = source.durability.cuts, source.repair_count
         self._limit_doublings = 0
+        self._is_new = True  # no step has synced the copy's directory yet
+        self._sync_point: _SyncPoint | None = None
         self._reached = self.end_offset  # `end_offset` after the running step
 
     def __repr__(self) -> str:
@@ -78,24 +98,38 @@ class FutureLog:
     def size(self) -> int:
         return sum(self._copied.values())
 
+    @property
+    def has_sync_point(self) -> bool:
+        """Whether the log's releases are paused, because the copy is about to replace it."""
+        return self._sync_point is not None
+
+    def drop_sync_point(self) -> None:
+        if self._sync_point is not None:
+            self._sync_point = None
+            self.source.resume_releases()
+
     def make(self) -> None:
-        """Create the copy's directory, or empty an earlier one. Raises KAFKA_STORAGE_ERROR."""
+        """Create the copy's directory, or empty an earlier one, unsynced. Raises KAFKA_STORAGE_ERROR."""
         disk, source = self.directory.disk, self.source
         self.directory.check()
         try:
             disk.make_dir(self.path)
-            self.clear()
+            self._clear()
             if source.topic_id is not None:
-                write_topic_id(disk, self.path, source.topic_id)
-            disk.sync_dir(self.directory.path)
+                write_topic_id(disk, self.path, source.topic_id, durable=False)
         except OSError as error:
             raise self.directory.failed(error, f"creating {self.path}") from error
 
-    def clear(self) -> None:
-        """Unlink the copied files, because a partial one would be trusted after a clean shutdown.
+    def close(self) -> None:
+        """At shutdown, unlink the copied files, because the next startup would trust a partial one.
 
         partition.metadata stays, because Kafka would not start without it. Raises OSError.
         """
+        self._clear()
+        sync_files(self.directory.disk, [f"{self.path}/{PARTITION_METADATA_FILE}"])
+        self.directory.disk.sync_dir(self.path)
+
+    def _clear(self) -> None:
         for name in self.directory.disk.list_dir(self.path):
             if name != PARTITION_METADATA_FILE:
                 self.directory.disk.unlink(f"{self.path}/{name}")
@@ -115,12 +149,23 @@ class FutureLog:
 
     def _fill(self, step: CopyStep, bytes_max: int) -> bool:
         """Add the next removals, copies or syncs to `step`. Return False if only the final switch is left."""
+        if self._is_new:
+            self._is_new = False
+            step.sync([f"{self.path}/{PARTITION_METADATA_FILE}"])
+            step.sync_dir(self.path)
+            step.sync_dir(self.directory.path)
+            return True
         self._remove_stale_copies(step)
         if self._copy_quarantine(step):
-            return True
-        if self._unsynced_bytes >= SYNC_EVERY_BYTES:
+            self.drop_sync_point()
+        elif not step.is_empty:
+            self.drop_sync_point()
+            self._add_copies(step, bytes_max)
+        elif self._sync_point is not None:
+            return self._catch_up(step, bytes_max, self._sync_point)
+        elif self._unsynced_bytes >= SYNC_EVERY_BYTES:
             self._sync(step)
-        elif self._is_much_left() or not step.is_empty:
+        elif self._is_much_left():
             self._add_copies(step, bytes_max)
         elif (
             self._unsynced_bytes > self._allowed(UNSYNCED_BYTES_MAX)
@@ -130,8 +175,38 @@ class FutureLog:
             self._limit_doublings += 1
             self._sync(step)
         else:
+            self._add_sync_point(step)
+        return True
+
+    def _catch_up(self, step: CopyStep, bytes_max: int, point: _SyncPoint) -> bool:
+        """Add what has changed since the sync point to `step`. Return False if `finish` can do the rest."""
+        source = self.source
+        visible_end = source.durability.held or source.log_end_offset_metadata
+        if self._is_much_left():
+            self._limit_doublings += 1
+            self._add_copies(step, bytes_max)
+        elif (
+            (point.start_offset, point.epochs) != (source.log_start_offset, self._epochs())
+            # A background flush or a changed config can expose more than the copy has synced.
+            or visible_end.message_offset - point.end.message_offset >= source.config.flush_messages
+        ):
+            self._add_sync_point(step)
+        else:
             return False
         return True
+
+    def _add_sync_point(self, step: CopyStep) -> None:
+        """Add all that recovery needs to find every record that the log has now."""
+        source, epochs = self.source, self._epochs()
+        self._copy_rest(step)
+        epochs_path = f"{self.path}/{checkpoint_file.LEADER_EPOCH_FILE}"
+        step.write(epochs_path, epochs)
+        step.sync([epochs_path])
+        self._sync(step)
+        step.sync_dir(self.path)
+        if self._sync_point is None:
+            source.pause_releases()
+        self._sync_point = _SyncPoint(source.log_end_offset_metadata, source.log_start_offset, epochs)
 
     def step_is_done(self, step: CopyStep) -> None:
         """Record a finished copy step's progress. Raises KAFKA_STORAGE_ERROR if a source file was short."""
@@ -144,25 +219,20 @@ class FutureLog:
             error = OSError(errno.EIO, "the file is shorter than what was written to it", step.missing)
             raise self.failed(SourceReadError(error)) from error
 
-    def finish(self) -> None:
-        """Copy the rest and sync the whole copy before returning. Raises KAFKA_STORAGE_ERROR."""
+    def finish(self) -> LogOffsetMetadata:
+        """Copy the rest without a sync, and return the offset up to which the copy is synced.
+
+        Call it as soon as `next_step` has returned None. Raises KAFKA_STORAGE_ERROR.
+        """
+        assert self._sync_point is not None, self
         source, step = self.source, CopyStep(self.directory.disk)
         try:
-            self._remove_stale_copies(step)
             source.segments.active.write_indexes(even_if_empty=True)
-            for segment in source.segments:
-                if segment not in self._whole:
-                    self._copy_range(step, segment, segment.size)
-                    self._copy_indexes(step, segment)
+            self._copy_rest(step)
+            self._copy_indexes(step, source.segments.active)
         except OSError as error:
             step.release()
             raise source.directory.failed(error, f"moving {source.name}") from error
-        self._copy_snapshots(step, source.producers.snapshot_offsets)
-        epochs = checkpoint_file.content_of(f"{e} {s}" for e, s in source.leader_epochs.entries)
-        step.write(f"{self.path}/{checkpoint_file.LEADER_EPOCH_FILE}", epochs)
-        step.sync([f"{self.path}/{checkpoint_file.LEADER_EPOCH_FILE}"])
-        self._sync(step)
-        step.sync_dir(self.path)
         try:
             step.run()
         except OSError as error:
@@ -170,7 +240,7 @@ class FutureLog:
         finally:
             step.release()
         self._check_complete(step)
-        self.end_offset = source.log_end_offset
+        return self._sync_point.end
 
     def failed(self, error: OSError) -> ApiError:
         """Take the source or target directory offline, whichever failed; return the error to raise."""
@@ -181,6 +251,10 @@ class FutureLog:
 
     def _allowed(self, bytes_max: int) -> int:
         return bytes_max << min(self._limit_doublings, 8)
+
+    def _epochs(self) -> bytes:
+        entries = self.source.leader_epochs.entries
+        return checkpoint_file.content_of(f"{epoch} {start_offset}" for epoch, start_offset in entries)
 
     def _remaining_bytes(self) -> int:
         copied = self._copied
@@ -196,6 +270,9 @@ class FutureLog:
         if (source.durability.cuts, source.repair_count) != (self._cuts, self._repairs):
             self._cuts, self._repairs = source.durability.cuts, source.repair_count
             gone = list(self._copied)
+            for offset in self._snapshots:
+                step.remove(self._in_copy(source.producers.paths(offset)))
+            self._snapshots.clear()
         else:
             there = set(source.segments)
             gone = [segment for segment in self._copied if segment not in there]
@@ -203,6 +280,11 @@ class FutureLog:
             step.remove(self._paths(segment))
             del self._copied[segment]
             self._whole.discard(segment)
+
+    def _copy_rest(self, step: CopyStep) -> None:
+        """Add all that the copy lacks, except the active segment's indexes, which recovery rebuilds."""
+        self._add_copies(step, self._remaining_bytes())
+        self._copy_snapshots(step, self.source.producers.snapshot_offsets)
 
     def _add_copies(self, step: CopyStep, bytes_max: int) -> None:
         for segment in self.source.segments:
@@ -256,8 +338,8 @@ class FutureLog:
     def _copy_snapshots(self, step: CopyStep, offsets: set[int]) -> None:
         producers = self.source.producers
         for offset in sorted(offsets - self._snapshots):
-            for source in producers.paths(offset):
-                target = f"{self.path}/{source.rpartition('/')[2]}"
+            sources = producers.paths(offset)
+            for source, target in zip(sources, self._in_copy(sources), strict=True):
                 step.copy_file(source, target)
                 self._unsynced[target] = None
             self._snapshots.add(offset)
@@ -266,6 +348,9 @@ class FutureLog:
         step.sync(self._unsynced)
         self._unsynced.clear()
         self._unsynced_bytes = 0
+
+    def _in_copy(self, source_paths: Iterable[str]) -> list[str]:
+        return [f"{self.path}/{path.rpartition('/')[2]}" for path in source_paths]
 
     def _paths(self, segment: LogSegment) -> list[str]:
         stem = file_stem(self.path, segment.base_offset)

@@ -1,15 +1,18 @@
 """Moves logs between log directories while they stay online (KIP-113, AlterReplicaLogDirs).
 
 Worker threads fill each FutureLog in steps, a few moves at a time and within a quota. When little is left,
-the log switches over in one event loop iteration:
+the log switches over:
 
-1. The rest is copied, and the copy is synced.
+1. A worker thread syncs the copy. From here on, records that need a sync are not acknowledged.
 2. The metadata assigns the partition to the new directory (KIP-858).
-3. The old directory is renamed to `-delete` and the copy to the partition's name, each durably.
-4. The log continues in the copy, and the old files are deleted after the usual delay.
+3. In the same event loop iteration, the copy gets the partition's name, the log continues in it, and the old
+   directory is renamed to `-delete`.
+4. A worker thread syncs the latest appends and both log directories. Then acknowledgements resume, and the
+   old files are deleted after the usual delay.
 
+Until step 4 ends, both copies have every record that was acknowledged as synced, so a crash may leave either.
 After a crash or shutdown before step 2, the next startup restarts the move. After step 2, it completes step 3
-(`settle`). So exactly one copy is the partition's log at any time.
+(`settle`). If only the copy's rename has survived, the metadata decides (`directory_check.find_twins`).
 """
 
 from __future__ import annotations
@@ -17,6 +20,8 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
@@ -33,6 +38,7 @@ from barnabas.storage.log_moves.future_log import STEP_BYTES, FutureLog
 from barnabas.storage.partition_directory import delete_name, future_name, parse_future_name, stray_name
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.steps import StepRunner, Steps, in_thread
 from barnabas.timing.token_bucket import RECHECK_MS, Bucket
 
 if TYPE_CHECKING:
@@ -52,14 +58,16 @@ class Move:
 
     Attributes:
         is_over: completed or cancelled. The result of a running step is discarded.
+        checkpointed_start: the log start offset in the target directory's checkpoint.
     """
 
-    __slots__ = ("future", "is_over", "key")
+    __slots__ = ("checkpointed_start", "future", "is_over", "key")
 
     def __init__(self, key: TopicPartition, future: FutureLog) -> None:
         self.key = key
         self.future = future
         self.is_over = False
+        self.checkpointed_start = 0
 
 
 class FutureLogs:
@@ -105,7 +113,6 @@ class FutureLogs:
         )
         self._waiting: deque[Move] = deque()
         self._running = 0
-        self._is_stopping = False
 
     # Requests ------------------------------------------------------------------------------------
 
@@ -138,6 +145,7 @@ class FutureLogs:
         _log.info("moving %s from %s to %s", key, future.source.directory.path, future.directory.path)
         move = self.moves[key] = Move(key, future)
         future.directory.log_count += 1
+        self._logs.checkpoints.arriving[future.directory.path][key] = future.source
         self._waiting.append(move)
         self._start_waiting()
 
@@ -155,12 +163,12 @@ class FutureLogs:
 
     def stop(self) -> None:
         """At shutdown, stop all moves and delete the copied files, which a clean startup would trust."""
-        self._is_stopping = True
         for move in self.moves.values():
             move.is_over = True
+            del self._logs.checkpoints.arriving[move.future.directory.path][move.key]
             try:
                 if move.future.directory.online:
-                    move.future.clear()
+                    move.future.close()
             except OSError as error:
                 move.future.directory.failed(error, f"clearing {move.future.path}")
         self.moves.clear()
@@ -183,12 +191,21 @@ class FutureLogs:
                 self._call_later(0, lambda move=move: self._continue(move))  # type: ignore[misc]
 
     def _continue(self, move: Move) -> None:
-        if move.is_over or self._is_stopping:
-            self._release_slot()
-            return
+        future = move.future
         delay_ms = min(self.quota.wait_ms(self._clock.monotonic_ms()), RECHECK_MS)
-        if delay_ms:
+        if move.is_over:
+            self._release_slot()
+        elif delay_ms and not future.has_sync_point:  # producers must not wait for the quota
             self._call_later(delay_ms, lambda: self._continue(move))
+        elif future.source.log_start_offset != move.checkpointed_start:
+            move.checkpointed_start = future.source.log_start_offset
+            self._logs.when_log_starts_are_written([future.directory], lambda: self._take_step(move))
+        else:
+            self._take_step(move)
+
+    def _take_step(self, move: Move) -> None:
+        if move.is_over:
+            self._release_slot()
             return
         try:
             move.future.directory.require_room()
@@ -199,8 +216,7 @@ class FutureLogs:
         if self.moves.get(move.key) is not move:
             self._release_slot()  # just cancelled
         elif step is None:
-            self._switch_over(move)
-            self._release_slot()
+            StepRunner(run_blocking=self._run_blocking).run(self._switch_over(move))
         else:
             self.quota.take(step.copied_bytes, self._clock.monotonic_ms())
             self._run_blocking(step.run, lambda error: self._on_step_done(move, step, error))
@@ -216,7 +232,8 @@ class FutureLogs:
                 self._cancel(move, str(failure))
         else:
             step.release()
-            move.future.failed(error)  # the directory goes offline, which cancels the move
+            # The directory may stay online, as in a shortage of descriptors, but the copy has a gap.
+            self._cancel(move, str(move.future.failed(error)))
         self._continue(move)
 
     def _release_slot(self) -> None:
@@ -234,7 +251,8 @@ class FutureLogs:
     def _end(self, move: Move) -> None:
         move.is_over = True
         move.future.directory.log_count -= 1
-        del self.moves[move.key]
+        del self.moves[move.key], self._logs.checkpoints.arriving[move.future.directory.path][move.key]
+        move.future.drop_sync_point()
 
     def _remove_copy(self, move: Move) -> None:
         future = move.future
@@ -251,64 +269,51 @@ class FutureLogs:
 
     # Switching over ------------------------------------------------------------------------------
 
-    def _switch_over(self, move: Move) -> None:
+    def _switch_over(self, move: Move) -> Steps[None]:
+        """Make the copy the partition's log, and then release the move's slot."""
         future = move.future
         log, origin, target = future.source, future.source.directory, future.directory
+        old_path, new_path = log.path, f"{target.path}/{move.key}"
         try:
             require_free_name(move.key, target, self._logs.logs)
-            future.finish()
-            self._write_log_start(log, target)
+            synced_end = future.finish()
             self._assign(log, target)
+            self._rename_copy(future, new_path)
         except ApiError as error:
             self._cancel(move, str(error))
+            self._release_slot()
             return
-        self._end(move)
-        old_path, new_path = log.path, f"{target.path}/{move.key}"
-        gone = f"{origin.path}/{delete_name(move.key, self._entropy.random_bytes(16).hex())}"
-        try:
-            _rename(origin, old_path, gone)
-        except ApiError as error:
-            # The partition is now offline. The copy is complete and assigned, so the next startup uses it.
-            _log.error(
-                "%s could not leave %s: %s; the next startup completes the move", move.key, origin.path, error
-            )
-            self.resume_cleaning(move.key, None)
-            return
-        try:
-            _rename(target, future.path, new_path)
-        except ApiError as error:
-            self._roll_back(move, gone, old_path, error)
-            return
-        self.moved += 1
-        log.continue_in(target, new_path)
+        log.pause_releases()  # until the renames are durable
+        log.continue_in(target, new_path, synced_end)
         origin.log_count -= 1
         target.log_count += 1
+        self._end(move)
+        self.moved += 1
         self.resume_cleaning(move.key, (origin, target))
-        self._deletions.add(gone, self._clock.monotonic_ms() + log.config.file_delete_delay_ms)
+        gone = f"{origin.path}/{delete_name(move.key, self._entropy.random_bytes(16).hex())}"
+        try:
+            origin.disk.rename(old_path, gone)
+        except OSError as error:
+            origin.failed(error, f"renaming {old_path}")
+        yield from _sync_switch(log, origin)
+        log.resume_releases()
+        if target.online and origin.online:
+            self._deletions.add(gone, self._clock.monotonic_ms() + log.config.file_delete_delay_ms)
         self._logs.checkpoints.write_recovery_points()
         self._logs.checkpoints.write_log_starts()
         _log.info("%s has moved from %s to %s", move.key, origin.path, target.path)
+        self._release_slot()
 
-    def _write_log_start(self, log: Log, target: LogDirectory) -> None:
-        """Checkpoint a moving log's start offset in the target directory, unless its segments imply it."""
-        if log.log_start_offset > log.segments.first.base_offset or log.config.remote_storage_enable:
-            also = {TopicPartition(log.topic, log.partition): log.log_start_offset}
-            try:
-                self._logs.checkpoints.write_log_starts_now(target, also)
-            except OSError as error:
-                raise target.failed(error, f"writing {checkpoint_file.LOG_START_OFFSET_FILE}") from error
-
-    def _roll_back(self, move: Move, gone: str, old_path: str, why: ApiError) -> None:
-        log = move.future.source
+    def _rename_copy(self, future: FutureLog, path: str) -> None:
+        """Give the copy its partition's name, or else assign the log to its old directory again."""
         try:
-            _rename(log.directory, gone, old_path)
-            self._assign(log, log.directory)
-        except ApiError as error:
-            _log.error(
-                "%s cannot stay in %s: %s; check that log directory", move.key, log.directory.path, error
-            )
-        _log.warning("the move of %s failed: %s; check both log directories", move.key, why)
-        self.resume_cleaning(move.key, None)
+            future.directory.disk.rename(future.path, path)
+        except OSError as error:
+            try:
+                self._assign(future.source, future.source.directory)
+            finally:
+                failure = future.directory.failed(error, f"renaming {future.path}")
+            raise failure from error
 
     # Startup -------------------------------------------------------------------------------------
 
@@ -381,6 +386,19 @@ class FutureLogs:
             directory.disk.sync_dir(directory.path)
         except OSError as error:
             raise directory.failed(error, f"renaming {path}") from error
+
+
+def _sync_switch(log: Log, origin: LogDirectory) -> Steps[None]:
+    """Sync the rest of a log that has just moved, and both renames. A failure takes its directory offline."""
+    target = log.directory
+    with suppress(ApiError):
+        if log.recovery_point < log.log_end_offset and (work := log.begin_flush(with_epochs=False)):
+            log.finish_flush(work, (yield from in_thread(work.try_run)))
+    for directory in (target, origin):
+        try:
+            yield from in_thread(partial(directory.disk.sync_dir, directory.path))
+        except OSError as error:
+            directory.failed(error, f"moving {log.name}")
 
 
 def _rename(directory: LogDirectory, source: str, target: str) -> None:

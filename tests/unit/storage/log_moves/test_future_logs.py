@@ -1,5 +1,6 @@
 """Moving live logs between directories (KIP-113): copying, the final switch, and crashes at any point."""
 
+import errno
 import random
 from collections import deque
 from collections.abc import Callable
@@ -533,6 +534,138 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         assert records(again) == before, fail_at
         machine.run()
         assert len(machine.partition_dirs()) == 1, (fail_at, machine.partition_dirs())
+
+
+def acknowledged_end(log: Log) -> int:
+    return (log.durability.held or log.log_end_offset_metadata).message_offset
+
+
+class BusyMove:
+    """A move of a log that syncs every record, and gets more of them after each step."""
+
+    def __init__(self) -> None:
+        self.machine = MoveHarness(flush_messages=1)
+        self.log = self.machine.log(4)
+        self.log.delete_records(2, 4)
+        self.machine.manager.registry.checkpoints.rewrite_now({KEY: 4})
+        self.machine.assigned[KEY] = "/a"
+        self.operations, self.acknowledged = 0, 4
+
+    def run(self, crash_at: int = -1) -> None:
+        def on_operation(_what: str, _path: str) -> None:
+            if self.operations == crash_at:
+                raise SimulatedCrash
+            self.operations += 1
+
+        machine = self.machine
+        machine.disk.on_operation = on_operation
+        with suppress(SimulatedCrash):
+            machine.move(self.log)
+            while machine.due:
+                assert self.log.log_end_offset < 100, "the move comes to no end"
+                machine.step()
+                self.append()
+        machine.disk.on_operation = None
+
+    def append(self) -> None:
+        for _ in range(2):
+            self.acknowledged = acknowledged_end(self.log)
+            self.machine.append(self.log, 1)
+        self.acknowledged = acknowledged_end(self.log)
+
+
+@pytest.mark.parametrize("keep_all", [True, False], ids=["killed", "power-lost"])
+@pytest.mark.parametrize("is_clustered", [False, True], ids=["alone", "cluster"])
+def test_a_crash_at_any_step_of_a_busy_move_loses_no_acknowledged_record(
+    is_clustered: bool, keep_all: bool, slow: bool
+) -> None:
+    whole = BusyMove()
+    whole.run()
+    assert (whole.log.path, whole.acknowledged) == ("/b/t-0", whole.log.log_end_offset)
+    written = records(whole.log)
+    for crash_at in range(whole.operations, 0, -1 if slow else -7):
+        for seed in range(8 if slow and not keep_all else 1):
+            move = BusyMove()
+            move.run(crash_at)
+            machine = move.machine
+            machine.disk.crash(random.Random(crash_at * 8 + seed), keep_all=keep_all)
+            if is_clustered:  # the controller has not learned of the switch, so the disks decide
+                machine.assigned[KEY] = "/a" if machine.disk.is_dir("/a/t-0") else "/b"
+            again = machine.start().registry.logs[KEY]
+            assert (again.log_start_offset, again.corruption) == (2, None), (crash_at, seed)
+            assert again.log_end_offset >= move.acknowledged, (crash_at, seed)
+            assert written.startswith(records(again)), (crash_at, seed)
+            machine.run()
+            assert machine.partition_dirs() == [again.path], (crash_at, seed)
+
+
+def move_until_acknowledgements_wait(machine: MoveHarness) -> Log:
+    log = machine.log(1)
+    machine.move(log)
+    while acknowledged_end(log) == log.log_end_offset:
+        machine.step()
+        machine.append(log, 1)
+    assert log.path == "/a/t-0"
+    return log
+
+
+def test_acknowledgements_wait_until_both_renames_are_synced() -> None:
+    machine = MoveHarness(flush_messages=1)
+    log = move_until_acknowledgements_wait(machine)
+    before, synced = acknowledged_end(log), []
+    while log.path == "/a/t-0":
+        machine.step()
+    machine.disk.on_operation = lambda what, path: synced.append(path) if what == "sync_dir" else None
+    while not {"/a", "/b"}.issubset(synced):
+        assert acknowledged_end(log) == before
+        machine.step()
+    assert acknowledged_end(log) == log.log_end_offset
+
+
+@pytest.mark.parametrize("cause", ["cancelled", "target fails", "truncated"])
+def test_acknowledgements_resume_if_the_switch_does_not_take_place(cause: str) -> None:
+    machine = MoveHarness(flush_messages=1)
+    log = move_until_acknowledgements_wait(machine)
+    if cause == "cancelled":
+        machine.move(log, "/a")
+    elif cause == "target fails":
+        machine.refuse(("sync", "/b"))
+    else:
+        log.truncation.truncate_to(1)
+        machine.append(log, 1)
+    machine.step()
+    assert (log.path, acknowledged_end(log)) == ("/a/t-0", log.log_end_offset)
+
+
+def test_a_sync_of_the_old_files_that_ends_after_the_switch_does_not_count_for_the_copy() -> None:
+    machine = MoveHarness(segment_bytes=100 * SIZE)
+    log = machine.log(1)
+    machine.move(log)
+    (future,) = machine.manager.registry.future_logs.futures_in(machine.manager.directories[1]).values()
+    while not future.has_sync_point:
+        machine.step()
+    machine.append(log, 1)
+    work = log.begin_flush()
+    assert work is not None
+    machine.step()
+    log.finish_flush(work, work.try_run())
+    assert (log.path, log.recovery_point) == ("/b/t-0", 1)
+
+
+def test_a_step_that_fails_while_its_directory_stays_online_cancels_the_move() -> None:
+    machine = MoveHarness()
+    log = machine.log(30)
+    before = records(log)
+    machine.move(log)
+    errors = [OSError(errno.ENOMEM, "out of memory")]
+
+    def fail_once(what: str, path: str) -> None:
+        if errors and what == "write" and path.endswith(".log"):
+            raise errors.pop()
+
+    machine.disk.on_operation = fail_once
+    machine.run()
+    assert (machine.failed, machine.partition_dirs(), records(log)) == ([], ["/a/t-0"], before)
 
 
 def test_moves_run_one_at_a_time_and_new_logs_are_placed_counting_the_future_copies() -> None:
