@@ -602,23 +602,27 @@ def test_a_crash_at_any_step_of_a_busy_move_loses_no_acknowledged_record(
 def move_until_acknowledgements_wait(machine: MoveHarness) -> Log:
     log = machine.log(1)
     machine.move(log)
-    while acknowledged_end(log) == log.log_end_offset:
+    while acknowledged_end(log) == log.log_end_offset < 100:
         machine.step()
         machine.append(log, 1)
-    assert log.path == "/a/t-0"
+    assert (log.path, log.durability.held is None) == ("/a/t-0", False)
     return log
 
 
 def test_acknowledgements_wait_until_both_renames_are_synced() -> None:
     machine = MoveHarness(flush_messages=1)
     log = move_until_acknowledgements_wait(machine)
-    before, synced = acknowledged_end(log), []
+    before, synced_in_time = acknowledged_end(log), set[str]()
     while log.path == "/a/t-0":
         machine.step()
-    machine.disk.on_operation = lambda what, path: synced.append(path) if what == "sync_dir" else None
-    while not {"/a", "/b"}.issubset(synced):
-        assert acknowledged_end(log) == before
-        machine.step()
+
+    def on_operation(what: str, path: str) -> None:
+        if what == "sync_dir" and acknowledged_end(log) == before:
+            synced_in_time.add(path)
+
+    machine.disk.on_operation = on_operation
+    machine.run()
+    assert synced_in_time >= {"/a", "/b"}
     assert acknowledged_end(log) == log.log_end_offset
 
 
