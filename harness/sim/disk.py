@@ -398,6 +398,9 @@ class MemoryDisk:
         self._find(path)
         return SPACE_BYTES, SPACE_BYTES
 
+    def is_in_memory(self, path: str) -> bool:
+        return False  # it stands for a real disk
+
     def lock(self, path: str) -> MemoryFile | None:
         file = self.open(path, create=True)
         inode = self._file(path)

@@ -11,7 +11,7 @@ from barnabas.cli.serve_options import parse_serve_options
 from barnabas.config.definitions import ConfigSource
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
-from barnabas.system import disk, file_calls, sync_threads
+from barnabas.system import disk, features, file_calls, sync_threads, volume
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.in_broker import node_program
 from harness.cluster import topic_request
@@ -29,6 +29,14 @@ SYNCS = f"records are synced to disk before they are acknowledged ({KEY}=1, {BUI
 IMAGE = {"BARNABAS_IMAGE": "1"}
 BITNAMI = "KAFKA_CFG_LOG_FLUSH_INTERVAL_MESSAGES"
 IN_CLUSTER = "--override process.roles=broker --override controller.quorum.bootstrap.servers=127.0.0.1:1"
+
+
+@pytest.fixture(autouse=True)
+def in_memory(monkeypatch):
+    """The paths that count as tmpfs. A test's temporary directory does not, wherever it is."""
+    paths = set()
+    monkeypatch.setattr(disk, "is_in_memory", paths.__contains__)
+    return paths
 
 
 def settings_for(arguments, tmp_path):
@@ -130,6 +138,26 @@ def test_dynamic_values_win_and_deleting_them_returns_to_the_default(tmp_path, c
     assert unsynced.startswith("records are acknowledged without a sync")
     assert every_five.startswith("records are synced to disk every 5 records")
     assert [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING] == []
+
+
+def test_a_broker_says_which_records_are_only_in_memory(tmp_path, in_memory, caplog):
+    caplog.set_level(logging.INFO)
+    in_memory.add(str(tmp_path / "a"))
+    line = f"records in {tmp_path / 'a'} are only in memory (tmpfs or ramfs), so a reboot loses them"
+    with ThreadedBroker(tmp_path / "a") as running, Wire(running.port) as wire:
+        alter(wire, BROKER, "", KEY, "5")
+        alter(wire, BROKER, "", KEY, None)
+    assert notices(caplog) == [("INFO", line)] * 3
+    ThreadedBroker(f"{tmp_path / 'a'},{tmp_path / 'b'}").stop()
+    assert notices(caplog)[-1] == ("INFO", f"{line}; in the other log directories, {SYNCS}")
+
+
+@pytest.mark.skipif(not features.IS_LINUX, reason="only Linux names the type of a file system")
+def test_tmpfs_is_recognized(tmp_path):
+    mounts = dict(line.split()[1:3] for line in Path("/proc/mounts").read_text().splitlines())
+    assert volume.is_in_memory("/dev/shm") == (mounts.get("/dev/shm") == "tmpfs")
+    assert not volume.is_in_memory("/proc")
+    assert not volume.is_in_memory(str(tmp_path / "missing"))
 
 
 def test_startup_reports_the_stored_value_and_the_topics_that_differ(tmp_path, caplog):

@@ -360,7 +360,7 @@ class Broker:
             self._role.keep_alive()
 
         image = self._controller.image
-        log_syncing(self._settings, self._controller.broker_configs(), image)
+        log_syncing(self._settings, self._controller.broker_configs(), image, self._logs.directories)
         warn_of_invalid(image, image.configs, self._controller.broker_configs())
         self._logs.start(report)
         self._expiry_hold.check()

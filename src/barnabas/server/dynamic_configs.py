@@ -138,7 +138,7 @@ class DynamicConfigs:
             )
         now = self.current()
         if self._applied is not None:
-            log_change(self._applied, now)
+            log_change(self._applied, now, self._logs.directories)
         self._applied = now
         self._reactor.limit_connections(configs.connection_limits(now))
         for name, listener in self._listeners.items():

@@ -1,6 +1,7 @@
 """Logs whether the broker syncs records before it acknowledges them, at startup and when that changes."""
 
 import logging
+from collections.abc import Sequence
 
 from barnabas.base.quantities import counted
 from barnabas.config.definitions import BrokerConfigs, ConfigSource
@@ -8,16 +9,19 @@ from barnabas.config.settings import Settings
 from barnabas.config.sources import BUILT_IN
 from barnabas.config.syncing import FLUSH_MESSAGES, NEVER
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
+from barnabas.storage.log_directory import LogDirectory
 
 _log = logging.getLogger(__name__)
 
 
-def log_syncing(settings: Settings, configs: BrokerConfigs, image: MetadataImage) -> None:
+def log_syncing(
+    settings: Settings, configs: BrokerConfigs, image: MetadataImage, directories: Sequence[LogDirectory]
+) -> None:
     """Log the value in force, the topics that differ, and any `flush.ms` that the default makes pointless."""
     now = settings.with_dynamic(configs.cluster, configs.broker)
     topics = {name: own for (kind, name), own in image.configs.items() if kind is ConfigResourceType.TOPIC}
     in_force = str(now.integer(FLUSH_MESSAGES))
-    line = _describe(now)
+    line = _describe(now, directories)
     if differing := [name for name, own in topics.items() if own.get("flush.messages", in_force) != in_force]:
         line += f"; flush.messages differs for {_some(differing)}"
     _log.info("%s", line)
@@ -37,13 +41,23 @@ def log_syncing(settings: Settings, configs: BrokerConfigs, image: MetadataImage
         )  # fmt: skip
 
 
-def log_change(before: Settings, now: Settings) -> None:
+def log_change(before: Settings, now: Settings, directories: Sequence[LogDirectory]) -> None:
     """Log the value in force if a dynamic config has changed it."""
     if before.integer(FLUSH_MESSAGES) != now.integer(FLUSH_MESSAGES):
-        _log.info("%s", _describe(now))
+        _log.info("%s", _describe(now, directories))
 
 
-def _describe(settings: Settings) -> str:
+def _describe(settings: Settings, directories: Sequence[LogDirectory]) -> str:
+    in_memory = [one.path for one in directories if one.disk.is_in_memory(one.path)]
+    if not in_memory:
+        return _describe_setting(settings)
+    line = f"records in {', '.join(in_memory)} are only in memory (tmpfs or ramfs), so a reboot loses them"
+    if len(in_memory) < len(directories):
+        line += f"; in the other log directories, {_describe_setting(settings)}"
+    return line
+
+
+def _describe_setting(settings: Settings) -> str:
     count = settings.integer(FLUSH_MESSAGES)
     setting = f"{FLUSH_MESSAGES}={count}, {settings.source(FLUSH_MESSAGES).text}"
     if count == 1:

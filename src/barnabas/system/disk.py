@@ -19,7 +19,7 @@ from barnabas.system.locks import lock_file
 from barnabas.system.modes import FILE_MODE, FOLDER_MODE
 from barnabas.system.page_cache import PAGE_BYTES, PageCache
 from barnabas.system.running_syncs import RunningSync
-from barnabas.system.volume import sync_volume
+from barnabas.system.volume import is_in_memory, sync_volume
 
 Buffer = bytes | bytearray | memoryview
 
@@ -147,6 +147,9 @@ class Disk(Protocol):
 
     def space(self, path: str) -> tuple[int, int]:
         """Return the total and usable bytes of the path's volume."""
+
+    def is_in_memory(self, path: str) -> bool:
+        """Whether a directory's volume is known to lose even synced files at a reboot, as tmpfs does."""
 
     def lock(self, path: str) -> DiskFile | None:
         """Create and lock a file exclusively; None when another process holds it. Closing releases it."""
@@ -381,6 +384,9 @@ class OsDisk:
 
     def space(self, path: str) -> tuple[int, int]:
         return retrying(file_calls.space, path)
+
+    def is_in_memory(self, path: str) -> bool:
+        return is_in_memory(path)
 
     def lock(self, path: str) -> OsFile | None:
         locked = retrying(lock_file, path, FILE_MODE)

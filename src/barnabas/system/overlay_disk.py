@@ -145,6 +145,9 @@ class OverlayDisk:
     def space(self, path: str) -> tuple[int, int]:
         return self._below.space(path)
 
+    def is_in_memory(self, path: str) -> bool:
+        return self._below.is_in_memory(path)
+
     def lock(self, path: str) -> DiskFile | None:
         """Open the file without locking it, since no other process sees the overlay."""
         return self.open(path, create=True)

@@ -1,7 +1,8 @@
-"""syncfs(2): makes all writes to a volume durable in one call, including directory entries.
+"""Syncs a whole volume, and recognizes one that stores nothing.
 
-For ten thousand changed partitions it replaces about thirty thousand fsyncs, but it also waits for other
-processes' writes. It is called through libc, because `os.sync` takes no volume and reports no errors.
+syncfs(2) makes all writes to a volume durable in one call, including directory entries. For ten thousand
+changed partitions it replaces about thirty thousand fsyncs, but it also waits for other processes' writes. It
+is called through libc, because `os.sync` takes no volume and reports no errors.
 """
 
 import errno
@@ -14,7 +15,9 @@ from barnabas.system.file_calls import sync_failure
 _REPORTS_ERRORS_SINCE = (5, 8)
 """Before this Linux version, syncfs returned 0 even after a writeback error."""
 
-_RELIABLE: Final = {0xEF53: "ext4", 0x58465342: "xfs", 0x9123683E: "btrfs", 0x01021994: "tmpfs"}
+_TMPFS, _RAMFS = 0x01021994, 0x858458F6
+
+_RELIABLE: Final = {0xEF53: "ext4", 0x58465342: "xfs", 0x9123683E: "btrfs", _TMPFS: "tmpfs"}
 """The file systems on which syncfs is known to work, by their type in statfs(2).
 
 On others it can succeed without effect. It does not reach a FUSE server, and overlayfs hides write errors.
@@ -41,13 +44,34 @@ def sync_volume(fd: int) -> bool:
     syncfs = getattr(libc, "syncfs", None)
     if syncfs is None or (syncfs(features.NO_DESCRIPTOR) and ctypes.get_errno() != errno.EBADF):
         return False  # the C library lacks it, or a sandbox refuses it
-    status = (ctypes.c_long * 32)()  # larger than any struct statfs, whose first field is the type
-    if libc.fstatfs(fd, status) or status[0] & 0xFFFFFFFF not in _RELIABLE:
+    if _file_system_type(fd) not in _RELIABLE:
         return False
     if syncfs(fd):
         number = ctypes.get_errno()
         raise sync_failure(OSError(number, os.strerror(number)))
     return True
+
+
+def is_in_memory(path: str) -> bool:
+    """Whether a directory is on tmpfs or ramfs, where a sync stores nothing. False if that is unknown."""
+    if features.LINUX_LIBC is None:
+        return False
+    try:
+        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    except OSError:
+        return False
+    try:
+        return _file_system_type(fd) in (_TMPFS, _RAMFS)
+    finally:
+        os.close(fd)
+
+
+def _file_system_type(fd: int) -> int | None:
+    """Return the type that statfs(2) reports for an open file, or None if it fails. Linux only."""
+    import ctypes  # noqa: PLC0415 - optional, and already loaded
+
+    status = (ctypes.c_long * 32)()  # larger than any struct statfs, whose first field is the type
+    return None if features.LINUX_LIBC.fstatfs(fd, status) else status[0] & 0xFFFFFFFF
 
 
 def kernel_version(release: str) -> tuple[int, int]:

@@ -87,6 +87,7 @@ class WindowsDisk:
     exists, is_dir, size, identity = map(_with_extended_path, ("exists", "is_dir", "size", "identity"))
     make_dir, make_dirs, sync_dir = map(_with_extended_path, ("make_dir", "make_dirs", "sync_dir"))
     mtime_ms, set_mtime_ms, space = map(_with_extended_path, ("mtime_ms", "set_mtime_ms", "space"))
+    is_in_memory = _with_extended_path("is_in_memory")
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> Any:
         return self._open(
