@@ -1,8 +1,7 @@
 """`partition.metadata`: the topic id of a partition directory (KIP-516).
 
 It is synced before the first append, so that a later topic of the same name can never adopt the records (ADR
-14). A follower syncs it on a worker thread. A leader's first append waits for the two syncs on the event
-loop.
+14). Whoever appends first waits for `Log.store_topic_id`, which makes the two syncs on a worker thread.
 """
 
 from barnabas.base.uuids import uuid_from_text, uuid_text

@@ -26,7 +26,7 @@ from barnabas.coordinator.transactions.state import PRODUCER_EPOCH_MAX, TopicPar
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.replica.produce import OFFSETS_TOPIC, AppendOutcome, AppendPartitionResult
 from barnabas.replica.replica_manager import ReplicaManager
-from barnabas.timing.steps import Steps
+from barnabas.timing.steps import Steps, gather
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.coordinator import GroupCoordinator
@@ -104,6 +104,10 @@ class MarkerWriter:
                 done(results)
 
         def write_all() -> Steps[None]:
+            # A marker can be a partition's first record, which would sync the topic id on the event loop.
+            hosted = filter(None, map(self._replicas.partitions.by_name.get, data))
+            if new_logs := [one.log for one in hosted if not one.log.topic_id_durable]:
+                yield from gather(new_logs, self._replicas.logs.store_topic_id)
             for start in starts:
                 if start:
                     yield None
