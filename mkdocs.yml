@@ -107,6 +107,7 @@ nav:
       - docs/internals/architecture.md
       - docs/internals/fast-path.md
       - docs/internals/replication.md
+      - docs/internals/syncs.md
       - docs/internals/testing.md
       - docs/internals/adr/README.md
       - SECURITY.md

@@ -30,13 +30,13 @@ TIMED_OUT_TRANSACTION = {E.PRODUCER_FENCED, E.INVALID_PRODUCER_EPOCH, E.INVALID_
 
 
 class Run:
-    def __init__(self, world):
+    def __init__(self, world, assignment=ASSIGNMENT):
         self.world, self.random, self.history = world, world.random, History()
         self.leaders, self.clients, self.is_over = {}, set(), False
         self.has_crashed, self.backups, self.producers = False, {}, []
         self.history.syncs_appends = self.random.choice([True, False])
         flush = {} if self.history.syncs_appends else {"flush_messages": str(2**63 - 1)}
-        request = topic_request(TOPIC, ASSIGNMENT, segment_ms="2000", **flush)
+        request = topic_request(TOPIC, assignment, segment_ms="2000", **flush)
         self.topic_id = world.ask(1, request).topics[0].topic_id
         for key_type in (0, 1):
             world.ask(1, requests.find_coordinator("any", key_type))

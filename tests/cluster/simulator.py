@@ -131,7 +131,7 @@ class Loop:
 
 
 class Threads:
-    """Stands in for WorkerThreads and the cleaner's pool: the work runs later, on the loop."""
+    """Stands in for WorkerThreads and the other pools: the work runs later, on the loop."""
 
     def __init__(self, deliver, **_):
         self.run = lambda work, done: deliver(partial(run_inline, work, done))
@@ -318,6 +318,7 @@ class ClusterSimulator(ExitStack):
         with ExitStack() as patches:
             patches.enter_context(mock.patch("barnabas.server.broker.WorkerThreads", Threads))
             patches.enter_context(mock.patch("barnabas.server.log_cleaning.WorkerPool", Threads))
+            patches.enter_context(mock.patch("barnabas.server.log_moves.WorkerPool", Threads))
             patches.enter_context(mock.patch("barnabas.server.cluster_member.OutboundConnection", Link))
             patches.enter_context(
                 mock.patch.object(logging.getLogger("barnabas"), "handlers", [_NoInternalErrors()])
@@ -496,3 +497,26 @@ class ClusterSimulator(ExitStack):
         responses = self.send(node_id, request)
         self.run_until(lambda: responses)
         return responses[0]
+
+
+class StandaloneSimulator(ClusterSimulator):
+    """Broker 1 alone, as its own controller."""
+
+    def start(self, node_id, **_):
+        if node_id != 1:
+            return
+        own = {
+            name: value for name, value in self.settings.items() if not name.startswith(("controller", "min"))
+        }
+        own |= {"node.id": 1, "listeners": "PLAINTEXT://localhost:1"}
+        settings = load_settings(overrides=[f"{name}={value}" for name, value in own.items()], environ={})
+        disk = self.disks.setdefault(1, MemoryDisk(self.clock))
+        with mock.patch("barnabas.server.broker.Reactor", partial(Loop, self, 1)):
+            broker = Broker(settings, clock=self.clock, disk=disk, entropy=SeededEntropy(self.random))
+        broker.start()
+        self.brokers[1] = self._latest = broker
+
+    @property
+    def image(self):
+        """The broker's metadata, also while it is down."""
+        return self._latest.image

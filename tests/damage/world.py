@@ -2,20 +2,16 @@
 
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
-from functools import partial
 from itertools import product
 from unittest import mock
 
-from barnabas.config.settings import load_settings
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header, parse_records
-from barnabas.server.broker import Broker
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
-from tests.cluster.simulator import ClusterSimulator, Loop
-from tests.support.seeded_entropy import SeededEntropy
+from tests.cluster.simulator import ClusterSimulator, StandaloneSimulator
 
 ROOT = "/data"
 TOPICS = {
@@ -252,23 +248,5 @@ class World(ClusterSimulator):
             assert self.produce("orders", self.last_batch) < end == self.offset("orders", -1)
 
 
-class Standalone(World):
+class Standalone(StandaloneSimulator, World):
     replicas = (1,)
-
-    def start(self, node_id, **_):
-        if node_id != 1:
-            return
-        own = {
-            name: value for name, value in self.settings.items() if not name.startswith(("controller", "min"))
-        }
-        own |= {"node.id": 1, "listeners": "PLAINTEXT://localhost:1"}
-        settings = load_settings(overrides=[f"{name}={value}" for name, value in own.items()], environ={})
-        disk = self.disks.setdefault(1, MemoryDisk(self.clock))
-        with mock.patch("barnabas.server.broker.Reactor", partial(Loop, self, 1)):
-            broker = Broker(settings, clock=self.clock, disk=disk, entropy=SeededEntropy(self.random))
-        broker.start()
-        self.brokers[1] = broker
-
-    @property
-    def image(self):
-        return self.brokers[1].image
