@@ -7,6 +7,7 @@ from contextlib import suppress
 from barnabas.base.timeline import ExpiryHold, Timeline
 from barnabas.storage.expiry_hold_file import HOLD_FILE, HOLD_MS, WHOLE_BROKER, read_holds, write_holds
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.system.disk import Disk
 
 _log = logging.getLogger(__name__)
@@ -34,7 +35,7 @@ class ExpiryHoldWatch:
                 self._read(f"{root}/{HOLD_FILE}")
         for path, holds in list(self._began_ms.items()):
             left = {name: at_ms for name, at_ms in holds.items() if self._clock.expiry_ms() < at_ms + HOLD_MS}
-            with suppress(OSError):  # the file still says whose day is over
+            with warning_on_failure(f"update {path}"):  # the file still says whose day is over
                 if not left:
                     del self._began_ms[path]
                     self._disk.unlink(path)
@@ -63,7 +64,8 @@ class ExpiryHoldWatch:
             stored = read_holds(self._disk, path, now_ms)
         holds = {name: known.get(name, now_ms) if at_ms is None else at_ms for name, at_ms in stored.items()}
         if holds != stored:
-            with suppress(OSError):
+            is_retry = holds == known
+            with suppress(OSError) if is_retry else warning_on_failure(f"update {path}"):
                 write_holds(self._disk, path, holds)
         self._began_ms[path] = holds
 

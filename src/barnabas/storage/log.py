@@ -824,6 +824,7 @@ class Log:
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
                 raise self.directory.failed(error, f"deleting records of {self.name}") from error
+            log.warning("cannot write %s/%s: %s", self.path, log_notes.MISSING_START_FILE, error)
         damage.missing_start = rest
 
     def advance_log_start_after_sync(self, offset: int) -> None:

@@ -150,7 +150,8 @@ class SegmentReplacement:
         try:
             self._disk.sync_dir(self._path)
         except FileNotFoundError:
-            return  # the partition was deleted meanwhile
+            if not self.is_over:  # deleting or moving the log undoes the replacement first
+                raise
 
     def synced(self) -> None:
         """Record that the directory sync in `run` has finished."""

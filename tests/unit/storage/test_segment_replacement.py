@@ -114,6 +114,19 @@ def test_superseded_records_are_removed_and_reads_skip_the_gaps(harness: LogHarn
     assert offsets(log)[-1] == 40
 
 
+def test_a_missing_directory_fails_the_sync_of_a_swap_unless_the_broker_moved_it(
+    harness: LogHarness, log: Log
+) -> None:
+    replacement = log.replacer.begin(clean(harness, log))
+    assert log.replacer.step()
+    harness.disk.rename(log.path, "/elsewhere")
+    with pytest.raises(FileNotFoundError):
+        replacement.run()
+    harness.disk.rename("/elsewhere", log.path)
+    log.move_directory(f"{log.path}.1-delete")
+    replacement.run()
+
+
 def test_only_the_files_of_current_segments_remain(harness: LogHarness, log: Log) -> None:
     swap(log, clean(harness, log))
     names = [name for name in harness.names() if not name.endswith(".deleted")]

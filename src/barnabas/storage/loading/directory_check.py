@@ -19,6 +19,7 @@ from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.directory_loading import METADATA_PARTITION, LogManagerError
 from barnabas.storage.loading.segment_check import refuse_old_format
 from barnabas.storage.old_formats import begins_with_old, old_messages_up_to
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_directory import parse_name, stray_name
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
@@ -138,19 +139,19 @@ def is_own_run(incarnation_id: bytes) -> bool:
 def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> None:
     """Durably write the broker epoch and cluster id to the lock files.
 
+    A failure is only logged, so that a broker starts on a full disk. The next startup then checks more.
+
     Args:
         cluster_id: a second copy, which is the only way to detect a flipped bit in meta.properties.
     """
     note = use_note(broker_epoch, cluster_id)
     for lock in locks:
-        try:
+        with warning_on_failure(f"write {lock.path}"):
             if lock.size() not in (0, len(note)):  # a torn write must not shift the cluster id
                 lock.truncate(0)
                 lock.sync()
             lock.write_at(0, [note])
             lock.sync()
-        except OSError:
-            continue  # the directory's first real write will report it
 
 
 def use_note(broker_epoch: int, cluster_id: str) -> bytes:

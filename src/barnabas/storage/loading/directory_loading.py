@@ -7,7 +7,6 @@ which belongs to the metadata layer.
 
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -31,6 +30,7 @@ from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_directory import (
     DELETE_SUFFIX,
     FUTURE_SUFFIX,
@@ -294,7 +294,7 @@ class DirectoryLoading:
         disk, config = self._directory.disk, self._opening.config_for(key.topic)
         attempt = UnopenedRepair(disk, failed.path, failed.evidence, scanned_from)
         attempt.progress = self._keep_alive
-        with suppress(OSError):  # the log stays as damaged as it was
+        with warning_on_failure(f"repair {failed.path}"):  # the log stays as damaged as it was
             StepRunner().run(attempt.run(config.segment_bytes, is_only_copy=True, peers=None))
         if attempt.repaired:
             self.loaded.quarantined.add(key)

@@ -53,6 +53,7 @@ from barnabas.storage.log_damage import HOLE
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.old_formats import begins_with_old, confirmed_start, remove_deleted
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
     TornPartitionMetadataError,
@@ -356,7 +357,8 @@ class OpeningLog:
                 log_notes.write_synced(self._disk, self.path, self._run, log_notes.Synced(start, end))
 
     def _mark_suspect(self) -> None:
-        with suppress(OSError):  # on a full disk, the next startup finds the same files anyway
+        # On a full disk, the next startup finds the same files anyway.
+        with warning_on_failure(f"write {self.path}/{log_notes.SUSPECT_FILE}"):
             mark_suspect(self._disk, self.path, self.evidence)
 
     # Finding -----------------------------------------------------------------------------------
@@ -602,7 +604,8 @@ class OpeningLog:
             self._missing_start = range(0)
             return
         if not missing or missing != log_notes.read_missing_start(self._disk, self.path):
-            with suppress(OSError):  # startup must not need the space
+            # Startup must not need the space.
+            with warning_on_failure(f"write {self.path}/{log_notes.MISSING_START_FILE}"):
                 log_notes.write_missing_start(self._disk, self.path, missing)
                 if not self.keeps_start and (gone := self._trust.stored_in(missing)):
                     earlier = log_notes.read_missing_segments(self._disk, self.path)

@@ -18,6 +18,7 @@ from barnabas.storage.loading.recovery import repair_advice
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.quarantine import quarantined_bytes
 from barnabas.storage.repair.condition import Condition, State
@@ -110,9 +111,12 @@ class DamagedLogs:
 
     def _store_findings(self, damaged: Log) -> None:
         """If this fails, the scrub finds the damage again after a restart."""
-        write = partial(
-            log_notes.write_findings, self._disk, damaged.path, list(damaged.damage_record().findings)
-        )
+        path, places = damaged.path, list(damaged.damage_record().findings)
+
+        def write() -> None:
+            with warning_on_failure(f"write {path}/{log_notes.DAMAGED_FILE}"):
+                log_notes.write_findings(self._disk, path, places)
+
         self._run_blocking(write, lambda _: None)
 
     def replace_findings(
