@@ -54,10 +54,8 @@ def sync_volume(fd: int) -> bool:
 
 def is_in_memory(path: str) -> bool:
     """Whether a directory is on tmpfs or ramfs, where a sync stores nothing. False if that is unknown."""
-    if features.LINUX_LIBC is None:
-        return False
     try:
-        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        fd = os.open(path, os.O_RDONLY)
     except OSError:
         return False
     try:
@@ -67,11 +65,14 @@ def is_in_memory(path: str) -> bool:
 
 
 def _file_system_type(fd: int) -> int | None:
-    """Return the type that statfs(2) reports for an open file, or None if it fails. Linux only."""
+    """Return the type that statfs(2) reports for an open file, or None if that is unknown."""
+    libc = features.LINUX_LIBC
+    if libc is None:
+        return None
     import ctypes  # noqa: PLC0415 - optional, and already loaded
 
     status = (ctypes.c_long * 32)()  # larger than any struct statfs, whose first field is the type
-    return None if features.LINUX_LIBC.fstatfs(fd, status) else status[0] & 0xFFFFFFFF
+    return None if libc.fstatfs(fd, status) else status[0] & 0xFFFFFFFF
 
 
 def kernel_version(release: str) -> tuple[int, int]:
