@@ -77,7 +77,7 @@ def test_f22_a_slice_from_before_a_move_is_verified_in_its_own_file():
     log = harness.open()
     log.append([batch()], leader_epoch=0)
     records = log.read(0, log.log_end_offset_metadata, 1000).records
-    harness.disk.make_dirs("/other/t-0", log.log_end_offset_metadata)
+    harness.disk.make_dirs("/other/t-0")
     for name in harness.names():
         harness.disk.open(f"/other/t-0/{name}", create=True).write_at(0, [harness.content(name)])
     log.continue_in(

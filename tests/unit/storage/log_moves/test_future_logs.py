@@ -5,6 +5,7 @@ import random
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -641,13 +642,40 @@ def test_acknowledgements_resume_if_the_switch_does_not_take_place(cause: str) -
     assert (log.path, acknowledged_end(log)) == ("/a/t-0", log.log_end_offset)
 
 
+def reach_sync_point(machine: MoveHarness, log: Log) -> None:
+    """Start a move, and run it until the next step syncs the whole copy."""
+    machine.move(log)
+    while not machine.manager.registry.future_logs.moves[KEY].future.has_sync_point:
+        machine.step()
+
+
+def test_records_that_were_acknowledged_before_a_topic_began_to_sync_are_synced_before_the_switch() -> None:
+    machine = MoveHarness()
+    log = machine.log(1)
+    reach_sync_point(machine, log)
+    machine.append(log, 1)
+    log.config = replace(log.config, flush_messages=1)
+    log.flush()
+    while log.path == "/a/t-0":
+        machine.step()
+    assert log.recovery_point == 2
+
+
+def test_the_copy_keeps_no_producer_snapshot_of_truncated_records() -> None:
+    machine = MoveHarness()
+    log = machine.log(30)
+    reach_sync_point(machine, log)
+    name = log.producers.path(24).removeprefix(log.path)
+    assert machine.disk.exists(machine.partition_dirs()[1] + name)
+    log.truncation.truncate_to(2)
+    machine.run()
+    assert (log.path, machine.disk.exists(log.path + name)) == ("/b/t-0", False)
+
+
 def test_a_sync_of_the_old_files_that_ends_after_the_switch_does_not_count_for_the_copy() -> None:
     machine = MoveHarness(segment_bytes=100 * SIZE)
     log = machine.log(1)
-    machine.move(log)
-    (future,) = machine.manager.registry.future_logs.futures_in(machine.manager.directories[1]).values()
-    while not future.has_sync_point:
-        machine.step()
+    reach_sync_point(machine, log)
     machine.append(log, 1)
     work = log.begin_flush()
     assert work is not None
