@@ -54,8 +54,10 @@ def sync_volume(fd: int) -> bool:
 
 def is_in_memory(path: str) -> bool:
     """Whether a directory is on tmpfs or ramfs, where a sync stores nothing. False if that is unknown."""
+    if not features.IS_LINUX:
+        return False
     try:
-        fd = os.open(path, os.O_RDONLY)
+        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     except OSError:
         return False
     try:
