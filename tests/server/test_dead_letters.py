@@ -21,6 +21,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches, parse_records
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.storage.log import Log
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.kafka import ApacheKafka
@@ -38,6 +39,7 @@ from harness.share import (
     reset_request,
     state_request,
 )
+from harness.threaded_broker import ThreadedBroker
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
 from tests.redrive.letters import redrive, run
@@ -658,3 +660,15 @@ def test_waiting_records_arrive_after_moving_the_directory_to_apache_kafka_and_b
     with BarnabasBroker(tmp_path / "back", **options) as ours, connect(ours) as wire:
         last = letters(wire, "dlq.moving", 2)[1]
         assert (last.value, last.headers[-1][1].decode()) == (b"3", EXHAUSTED)
+
+
+def test_a_queues_first_letter_does_not_sync_its_topic_id_on_the_event_loop(tmp_path, monkeypatch):
+    on_loop, write = [], Log._write_topic_id
+    monkeypatch.setattr(Log, "_write_topic_id", lambda log: (on_loop.append(log.topic), write(log)))
+    settings = [f"{name}={value}" for name, value in CREATING.items()]
+    with ThreadedBroker(tmp_path, *settings) as broker, connect(broker) as wire:
+        member = jobs(wire, "first", [b"job"])
+        take(wire, member)
+        settle(wire, member, (0, 0, REJECT))
+        assert offsets(letters(wire, "dlq.first", 1)) == [0]
+        assert "dlq.first" not in on_loop

@@ -365,9 +365,11 @@ class DeadLetterQueues:
 
     def _produce(self, share: SharePartition, leader: int, batch: AppendPartition) -> Steps[None]:
         if leader == self._node_id:
-            append = partial(
-                share.context.replicas.append, acks=-1, timeout_ms=_TIMEOUT_MS, partitions=[batch]
-            )
+            replicas = share.context.replicas
+            queue = replicas.partitions.by_name.get((batch.topic, batch.partition))
+            if queue is not None and not queue.log.topic_id_durable:  # the append would sync it on the loop
+                yield from wait_for(partial(replicas.logs.store_topic_id, queue.log))
+            append = partial(replicas.append, acks=-1, timeout_ms=_TIMEOUT_MS, partitions=[batch])
             result = (yield from wait_for(lambda done: append(respond=done))).results[0]
         else:
             entry = messages.ProduceRequestPartitionProduceData(index=batch.partition, records=batch.records)
