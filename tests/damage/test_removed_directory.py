@@ -124,4 +124,4 @@ def test_a_full_disk_fails_the_sync_of_a_log_start_only_with_a_warning(failing, 
     assert not caplog.text
     disk.on_operation = fail
     log_notes.sync_start(disk, PATH, with_name=True)
-    assert "was not synced: No space left on device" in caplog.text
+    assert f"cannot sync {PATH}/{log_notes.SYNCED_FILE}" in caplog.text

@@ -4,8 +4,6 @@ Apache Kafka and earlier releases ignore them and may change the log, so none is
 synced end counts only for the run that wrote it, and the log start is one of three copies.
 """
 
-import errno
-import logging
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,10 +13,9 @@ from typing import NamedTuple
 
 from barnabas.protocol.checksum import crc32c
 from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.segment import TRANSACTION_INDEX_SUFFIX, LogSegment
 from barnabas.system.disk import Disk, DiskFile, rewrite
-
-_log = logging.getLogger(__name__)
 
 PREFIX = ".barnabas-"
 SYNCED_FILE = PREFIX + "synced"
@@ -69,22 +66,14 @@ def sync_start(disk: Disk, directory: str, *, only_with_run: bool = False, with_
         with_name: sync the directory too.
     """
     path = f"{directory}/{SYNCED_FILE}"
-    try:
+    # Only opening a file raises FileNotFoundError: see `file_calls.sync_failure`.
+    with warning_on_failure(f"sync {path}", only_if_full=True), suppress(FileNotFoundError):
         if only_with_run and read_synced(disk, directory, last_run=0) is None:
             return
         with closing(disk.open(path)) as note:
             note.sync()
         if with_name:
             disk.sync_dir(directory)
-    except FileNotFoundError:  # from opening it; a sync never raises this
-        return
-    except OSError as error:
-        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
-            raise
-        _log.warning(
-            "%s was not synced: %s; after a power failure, startup may report deleted segments as missing",
-            path, error.strerror,
-        )  # fmt: skip
 
 
 def open_synced(disk: Disk, directory: str) -> DiskFile:
