@@ -13,6 +13,7 @@ from tests.damage.files_on_disk import (
     batch,
     create,
     doctor,
+    findings,
     move_segments,
     read,
     served,
@@ -76,3 +77,17 @@ def test_a_record_from_a_copy_stays_aborted_although_its_marker_is_dropped(tmp_p
     zero(data, 5)
     assert doctor(data, "--repair", "drop-batches", "--copy-from", tmp_path / "backup" / "orders-0")[0] == 0
     assert served(data) == before
+
+
+def test_a_lost_abort_marker_is_not_replaced_by_the_producers_next_commit(tmp_path):
+    data = tmp_path / "data"
+    with serving(data) as (_, wire):
+        topic_id = create(wire)
+        append(wire, range(20))
+        transaction(wire, topic_id, range(20, 40), commit=False)
+        append(wire, range(41, 70))
+        transaction(wire, topic_id, range(70, 75), commit=True)
+    move_segments(data / "orders-0", tmp_path / "gone", 40)
+    assert [one["loss"]["hidden_records"] for one in findings(data) if one["what"] == "offset-gap"] == [20]
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    assert served(data) == [*range(20), *range(70, 75)]

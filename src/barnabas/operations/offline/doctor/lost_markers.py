@@ -1,7 +1,8 @@
 """Works out what lost offsets mean for the transactions that were open before them.
 
 If a transaction's marker is lost, the producer's next marker decides about its records. So a repair writes
-the marker again where other files prove it, and otherwise reports the records that consumers may lose.
+the marker again where other files prove it, and otherwise reports the records that consumers may lose. A
+transaction that has ended with an unknown outcome is aborted, if the next one would commit its records.
 """
 
 from collections.abc import Callable, Collection
@@ -31,14 +32,16 @@ class _Doubt:
     """A transaction that was open when offsets were lost, and that no index shows as aborted among them.
 
     Attributes:
-        commit_at: builds its commit marker for an offset; None if a lost abort marker may cover its records.
+        is_proved: no lost abort marker can cover its records.
+        marker_at: builds its marker for an offset: a commit if `is_proved`, and otherwise an abort.
         until: the offset of its producer's next marker, or of the next loss; None if neither follows.
-        is_committed_later: that marker commits, so the records are visible in any case.
+        is_committed_later: that marker commits, so the records are visible unless an earlier one aborts.
     """
 
     producer_id: int
     records: int
-    commit_at: Callable[[int], bytes] | None
+    is_proved: bool
+    marker_at: Callable[[int], bytes]
     until: int | None = None
     is_committed_later: bool = False
 
@@ -110,8 +113,10 @@ class LostMarkers:
         self._pending = {}
         for producer_id, records in self._open_records.items():
             is_proved = producer_id not in self._unproved or self._is_committed_upload(producer_id)
-            commit_at = self._producers.committer(producer_id, leader_epoch) if is_proved else None
-            self._pending[producer_id] = _Doubt(producer_id=producer_id, records=records, commit_at=commit_at)
+            marker_at = self._producers.ender(producer_id, leader_epoch, commits=is_proved)
+            self._pending[producer_id] = _Doubt(
+                producer_id=producer_id, records=records, is_proved=is_proved, marker_at=marker_at
+            )
         self._doubts[loss.first_offset] = list(self._pending.values())
         return tuple(markers)
 
@@ -120,7 +125,7 @@ class LostMarkers:
         return max([self._producers.open_since(producer_id), *aborts]) < self.uploaded_end
 
     def resolve(self, finding: Finding) -> Finding:
-        """Return a finding with its proved commit markers, and with the records that it may hide."""
+        """Return a finding with the markers that end its transactions, and with the records that it may hide."""
         loss = finding.loss
         if loss.records <= 0 or not self._doubts.get(loss.first_offset):
             return finding
@@ -129,8 +134,10 @@ class LostMarkers:
         hidden = 0
         for doubt in self._doubts[loss.first_offset]:
             has_ended = self._has_ended_in(loss, doubt)
-            if has_ended and doubt.commit_at and (offset := next(free, None)) is not None:
-                markers[offset] = doubt.commit_at(offset)
+            needs_marker = has_ended and (doubt.is_proved or doubt.is_committed_later)
+            if needs_marker and (offset := next(free, None)) is not None:
+                markers[offset] = doubt.marker_at(offset)
+                hidden += 0 if doubt.is_proved else doubt.records
             elif has_ended is not False and not doubt.is_committed_later:
                 hidden += doubt.records
         ordered = tuple(markers[offset] for offset in sorted(markers))

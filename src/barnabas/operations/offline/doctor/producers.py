@@ -74,12 +74,13 @@ class ProducerTracker:
         offset = self._states.producers[producer_id].txn_first_offset
         return _EVERYTHING if offset is None else offset
 
-    def committer(self, producer_id: int, leader_epoch: int) -> Callable[[int], bytes]:
-        """Return a function that builds the commit marker of the open transaction, given an offset."""
+    def ender(self, producer_id: int, leader_epoch: int, *, commits: bool) -> Callable[[int], bytes]:
+        """Return a function that builds a marker for the open transaction, given an offset."""
         state = self._states.producers[producer_id]
         epoch, coordinator_epoch, timestamp = state.epoch, state.coordinator_epoch, state.last_timestamp
+        control_type = ControlType.COMMIT if commits else ControlType.ABORT
         return lambda offset: build_end_txn_batch(
-            control_type=ControlType.COMMIT, coordinator_epoch=max(coordinator_epoch, 0),
+            control_type=control_type, coordinator_epoch=max(coordinator_epoch, 0),
             producer_id=producer_id, producer_epoch=epoch, timestamp=timestamp, base_offset=offset,
             partition_leader_epoch=leader_epoch,
         )  # fmt: skip
