@@ -205,3 +205,25 @@ def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, befo
     assert len(synced) == 5 * 55
     eventually(lambda: set(os.listdir("/proc/self/task")) <= threads_before, "the end of the threads")
     assert threads.start(*place, files, 3, None) is None
+
+
+def test_one_slow_sync_does_not_keep_the_other_threads_of_its_round(tmp_path, before_sync):
+    has_begun, may_end, slow = threading.Event(), threading.Event(), tmp_path / SEGMENT
+    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire, Wire(broker.port) as other:
+        in_steady_state(wire, 8)
+        other.make_topic("other", 3)
+        request = request_for_all(3)
+        request.topic_data[0].name = "other"
+        other.ask(request, 9)
+        before_sync.append(
+            lambda status: os.path.samestat(status, slow.stat()) and (has_begun.set() or may_end.wait(30))
+        )
+        try:
+            wire.send(request_for_all(8), 9)
+            assert has_begun.wait(30)
+            other.send(request, 9)
+            assert other.is_readable(10)
+            assert not wire.is_readable(0)
+        finally:
+            may_end.set()
+        assert [one.error_code for one in wire.receive().responses[0].partition_responses] == [0] * 8

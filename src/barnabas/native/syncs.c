@@ -20,6 +20,7 @@ typedef struct Job {
     int count, taken;    /* its files; those that a thread has begun */
     int wanted, working; /* the threads that may still join it; those that have joined and not finished */
     int error;           /* the first errno */
+    bool is_watched;     /* each thread that leaves it wakes the event loop */
     bool is_in_place, is_done;
     struct {
         int fd;
@@ -110,6 +111,7 @@ static void work_on(Thread *thread, Job *job) {
     close_job(pool, job);
     if (--job->working) {
         pool->promised--;
+        if (job->is_watched) eventfd_write(pool->event_fd, 1);
         return;
     }
     pthread_mutex_unlock(&pool->lock);
@@ -217,19 +219,20 @@ PyObject *start_syncs(PyObject *, PyObject *args) {
 PyObject *poll_syncs(PyObject *, PyObject *args) {
     Pool *pool;
     Job *job;
-    int waits;
-    if (!PyArg_ParseTuple(args, "O&O&p", as_pool, &pool, as_job, &job, &waits)) return NULL;
+    int waits, watches;
+    if (!PyArg_ParseTuple(args, "O&O&pp", as_pool, &pool, as_job, &job, &waits, &watches)) return NULL;
     PyThreadState *thread = waits ? PyEval_SaveThread() : NULL;
     pthread_mutex_lock(&pool->lock);
     while (waits && !job->is_done) pthread_cond_wait(&pool->has_ended, &pool->lock);
-    int error = job->error;
+    job->is_watched |= watches;
+    int error = job->error, threads = job->wanted + job->working;
     bool is_done = job->is_done;
     pthread_mutex_unlock(&pool->lock);
     if (thread) PyEval_RestoreThread(thread);
     PyObject *times = is_done ? PyList_New(0) : Py_NewRef(Py_None);
     for (int i = 0; is_done && times && i < job->count; i++)
         if (!append_new(times, PyLong_FromLongLong(job->files[i].took_us))) Py_CLEAR(times);
-    return Py_BuildValue("iNO", error, times, is_done && job->is_in_place ? Py_True : Py_False);
+    return Py_BuildValue("iiNO", error, threads, times, is_done && job->is_in_place ? Py_True : Py_False);
 }
 
 PyObject *running_syncs(PyObject *, PyObject *capsule) {

@@ -33,11 +33,23 @@ class SyncJob:
 
     Attributes:
         error: of the first sync that failed. Others may still be running.
+        threads: those that have not finished with it, as of the last `poll`.
+        is_watched: see `SyncThreads.watch_job`.
         times_us: how long each sync took; None until all have ended.
         is_in_place: after the syncs, the directory's path still had its identity.
     """
 
-    __slots__ = ("_descriptors", "_handle", "_native", "_pool", "error", "is_in_place", "times_us")
+    __slots__ = (
+        "_descriptors",
+        "_handle",
+        "_native",
+        "_pool",
+        "error",
+        "is_in_place",
+        "is_watched",
+        "threads",
+        "times_us",
+    )
 
     def __init__(
         self, native: Extension, pool: object, handle: object, descriptors: list[Descriptor]
@@ -48,11 +60,14 @@ class SyncJob:
         self._descriptors = descriptors  # the descriptor budget may suspend their files meanwhile
         self.error: OSError | None = None
         self.times_us: list[int] | None = None
-        self.is_in_place = False
+        self.is_in_place = self.is_watched = False
+        self.threads = 0
 
     def poll(self, *, waits: bool = False) -> None:
         """Update the attributes. With `waits`, wait until all syncs have ended. Any thread may call it."""
-        number, times_us, is_in_place = self._native.poll_syncs(self._pool, self._handle, waits)
+        number, self.threads, times_us, is_in_place = self._native.poll_syncs(
+            self._pool, self._handle, waits, self.is_watched
+        )
         if number and self.error is None:
             self.error = sync_failure(OSError(number, os.strerror(number)))
         if times_us is not None:
@@ -116,6 +131,14 @@ class SyncThreads:
         self._running[job], self._held = report, held
         return job
 
+    def watch_job(self, job: SyncJob, threads: int) -> None:
+        """Report a job also when some of its `threads` have finished with it, because others need them."""
+        assert self._wakeup is not None
+        job.is_watched = True
+        job.poll()
+        if job.threads < threads:
+            self._wakeup.set()
+
     def _collect(self) -> None:
         assert self._wakeup is not None
         self._wakeup.clear()
@@ -125,7 +148,7 @@ class SyncThreads:
                 if job.times_us is not None:
                     self._held -= len(job.times_us)
                     self._running.pop(job)(job)
-                elif job.error is not None:
+                elif job.error is not None or job.is_watched:
                     self._running[job](job)
         except Exception:
             self._wakeup.set()  # for the jobs that were not looked at

@@ -267,6 +267,20 @@ class GroupCommit:
         for directory, queue in list(self._queues.items()):
             while queue and (plan := queue.next_round()):
                 self._begin_round(directory, plan)
+            if queue:
+                self._watch_rounds(directory)
+
+    def _watch_rounds(self, directory: LogDirectory) -> None:
+        """Get each thread back when it is free, so that one slow sync does not idle the rest of its round."""
+        for running in self._running:
+            job = running.job
+            if (
+                self.sync_threads is not None
+                and job
+                and not job.is_watched
+                and running.directory is directory
+            ):
+                self.sync_threads.watch_job(job, running.threads)
 
     def _begin_round(self, directory: LogDirectory, plan: Plan) -> None:
         works = {}
@@ -309,6 +323,8 @@ class GroupCommit:
             self._threads_ended(running, running.threads, error)
         elif error is not None:  # the other syncs may hang
             directory.failed(error, "flushing a log")
+        elif 0 < job.threads < running.threads:
+            self._threads_ended(running, running.threads - job.threads, None)
 
     def _begin(self, due: Log) -> FlushWork | None:
         if not self._is_online(due):
@@ -374,7 +390,7 @@ class GroupCommit:
             synced.finish_flush(work, error, is_in_place=True)
         except ApiError as failure:  # it may be online nevertheless, if it has moved to another directory
             _log.debug("syncing %s: %s", synced.name, failure)
-        # A missing directory would fail each round at once. Writing it back queues the log again.
+        # A missing directory would fail each round at once. The log is queued again when it is back.
         if synced.durability.held is not None and not (work.missing_directory and synced.lacks_active_file()):
             self._due.setdefault(synced, {})  # more was appended, or a truncation or roll overtook it
         else:
