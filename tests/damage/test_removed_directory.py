@@ -1,7 +1,9 @@
 """A partition's directory is removed under a running broker. No write is acknowledged and then lost."""
 
 import errno
+import os
 import shutil
+from contextlib import closing
 from random import Random
 
 import pytest
@@ -10,6 +12,7 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.storage import log_notes
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.repair.write_back import write_back
+from barnabas.system.disk import OsDisk, is_replaced
 from barnabas.timing.steps import StepRunner
 from harness.cluster import eventually
 from harness.sim.disk import MemoryDisk
@@ -19,6 +22,7 @@ from tests.damage.replicas import PATH, VALUES, damaged, filled, stored, wait_un
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import batch
 from tests.unit.replica.flushed_setup import FlushedBroker, code
+from tests.unit.storage.flush.test_group_commit import GroupCommitHarness, end_all
 
 
 def values_on_disk(folder):
@@ -125,3 +129,68 @@ def test_a_full_disk_fails_the_sync_of_a_log_start_only_with_a_warning(failing, 
     disk.on_operation = fail
     log_notes.sync_start(disk, PATH, with_name=True)
     assert f"cannot sync {PATH}/{log_notes.SYNCED_FILE}" in caplog.text
+
+
+@pytest.mark.parametrize("way", ["after the write-back", "file by file", "before it is noticed"])
+def test_a_directory_that_is_put_back_does_not_take_the_open_files_place(tmp_path, way):
+    data, away = tmp_path / "data", tmp_path / "away"
+    folder = data / "t-0"
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t")
+        assert wire.produce_values("t", [b"before"]) == E.NONE
+        if way == "before it is noticed":
+            shutil.copytree(folder, away)
+        else:
+            folder.rename(away)
+            eventually(lambda: b"before" in values_on_disk(folder), "the copy")
+        eventually(lambda: wire.produce_values("t", [b"meanwhile"]) == E.NONE, "a write")
+        if way == "file by file":
+            for path in away.iterdir():
+                path.replace(folder / path.name)
+        else:
+            folder.rename(tmp_path / "replaced"), away.rename(folder)
+        eventually(lambda: wire.produce_values("t", [b"unnoticed"]) == E.NONE, "a write")
+        eventually(lambda: b"unnoticed" in values_on_disk(folder), "the second copy")
+        assert [b"before" in path.read_bytes() for path in folder.glob("*.quarantine")] == [True]
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        eventually(lambda: wire.produce_values("t", [b"restarted"]) == E.NONE, "a write")
+        assert broker.broker._logs.registry.get("t", 0).log_end_offset == 4
+
+
+def test_a_volume_with_unstable_inode_numbers_has_no_replaced_files(tmp_path, monkeypatch):
+    with closing(OsDisk().open(path := str(tmp_path / "file"), create=True)) as file:
+        monkeypatch.setattr(os.path, "samestat", lambda *_: False)
+        file.write_at(0, [b"appended"])
+        assert not is_replaced(file, path)
+
+
+def test_withheld_records_are_released_if_the_directory_returns_by_itself():
+    machine = GroupCommitHarness()
+    log = machine.log(batches=1)
+    machine.disk.rename(log.path, "/away")
+    end_all(machine.syncs)
+    assert log.durability.held is not None
+    machine.disk.rename("/away", log.path)
+    machine.run_periodic_tasks()
+    end_all(machine.syncs)
+    assert (log.durability.held, log.recovery_point) == (None, 1)
+
+
+def test_its_topic_can_be_deleted_before_the_broker_notices():
+    machine = GroupCommitHarness()
+    log = machine.log(batches=1)
+    remove_tree(machine.disk, log.path)
+    machine.manager.registry.delete("t", 0)
+    assert log.directory.online
+
+
+@pytest.mark.parametrize("is_back", [False, True])
+@pytest.mark.parametrize("name", ["", "/partition.metadata.tmp"])
+def test_work_that_misses_it_does_not_take_the_log_directory_offline(name, is_back):
+    machine = GroupCommitHarness()
+    log = machine.log(batches=1)
+    if not is_back:
+        remove_tree(machine.disk, log.path)
+    error = log.directory.failed(FileNotFoundError(errno.ENOENT, "missing", log.path + name), "working")
+    assert (error.code, log.directory.online) == (E.KAFKA_STORAGE_ERROR, True)
+    assert log.lacks_active_file() != is_back

@@ -844,6 +844,9 @@ class Log:
             self.before_deletion(self.segments.active)
         self.end_cleaning()
         try:
+            if not self.directory.disk.is_dir(self.path):  # somebody else has removed it
+                self.directory.require_in_place()
+                self.directory.disk.make_dir(self.path)
             self.directory.disk.rename(self.path, path)
         except OSError as error:
             raise self.directory.failed(error, f"renaming {self.path}") from error
@@ -974,7 +977,7 @@ class Log:
                 self._close_synced_file()
 
     def reopen_offsets_note(self) -> None:
-        """Do `note_offsets` in a new file, because the open one was removed."""
+        """Do `note_offsets` in a new file, because the open one may have been removed."""
         self._close_synced_file()
         self.note_offsets()
 
@@ -999,6 +1002,10 @@ class Log:
     def resume_releases(self) -> None:
         """End one `pause_releases`. The next sync releases the records that have waited."""
         self._release_pauses -= 1
+        self.sync_withheld()
+
+    def sync_withheld(self) -> None:
+        """Queue a sync of the records that `flush.messages` withholds, if there are any."""
         if self.durability.held is not None and self.flushes is not None:
             with suppress(ApiError):  # the directory is offline, which fails the waiting requests
                 self.flushes.flush_soon(self)

@@ -383,7 +383,8 @@ class LogManager:
         for _ in range(min(len(self._unchecked), count)):
             known = self.registry.logs.get(self._unchecked.pop())
             if known is not None and known.directory.online and known.segments.active.has_descriptor:
-                known.report_if_removed(known.segments.active)
+                if not known.report_if_removed(known.segments.active) and known.damage is not None:
+                    known.sync_withheld()  # its directory may be back, after a sync has missed it
                 yield None
 
     def checkpoint_recovery_points(self) -> Steps[None]:

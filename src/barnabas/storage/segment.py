@@ -28,7 +28,7 @@ from barnabas.storage.read_trace import SegmentLookup
 from barnabas.storage.segment_cache import CheckCounts, SegmentCache
 from barnabas.storage.segment_files import rename_to_deleted, sync_files
 from barnabas.storage.verifier import is_sound
-from barnabas.system.disk import Buffer, Disk, open_descriptor
+from barnabas.system.disk import Buffer, Disk, is_replaced, open_descriptor
 from barnabas.system.region import LeasedFile
 from barnabas.system.verified_bytes import Span, VerifiedBytes
 
@@ -161,14 +161,17 @@ class LogSegment:
         return file_stem(self.directory, self.base_offset) + suffix
 
     def is_removed(self) -> bool:
-        """Whether the log file or its partition's directory is missing, but the log directory is there."""
+        """Whether the log file or its partition's directory is missing, but the log directory is there.
+
+        An active segment is removed too if another file has taken its name, as when a copy is put back.
+        """
         path = self.path(LOG_SUFFIX)
         try:
             if not self._disk.exists(path):  # which a failing disk says too
                 self._disk.size(path)
+            return not self.sealed and self._leased is not None and is_replaced(self._leased.file, path)
         except OSError as error:
             return isinstance(error, FileNotFoundError) and self._disk.is_dir(os.path.dirname(self.directory))
-        return False
 
     @property
     def has_descriptor(self) -> bool:

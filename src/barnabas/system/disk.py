@@ -286,6 +286,18 @@ def open_descriptor(file: DiskFile) -> Descriptor | None:
     return file._entry.descriptor if type(file) is OsFile else None
 
 
+def is_replaced(file: DiskFile, path: str) -> bool:
+    """Whether an open file's path now names another file. Raises OSError.
+
+    Some volumes have unstable inode numbers, so the two must differ in something else too.
+    """
+    if (held := open_descriptor(file)) is None:
+        return False
+    ours, named = os.fstat(held.fd), os.stat(file_calls.literal(path))
+    is_alike = ours.st_nlink and (ours.st_size, ours.st_mtime_ns) == (named.st_size, named.st_mtime_ns)
+    return not (os.path.samestat(ours, named) or is_alike)
+
+
 def read_once(file: DiskFile, position: int, length: int) -> Buffer:
     """Read a range without leaving it in the page cache, unless it was there or the system cannot drop it."""
     held = open_descriptor(file)

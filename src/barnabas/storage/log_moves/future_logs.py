@@ -366,14 +366,14 @@ class FutureLogs:
     ) -> None:
         """At startup, make a future log the partition's log, unless it has fewer records than the old one.
 
-        The metadata assigns the partition to this directory, so the copy should be complete.
+        The metadata assigns the partition to this directory, so the copy has all acknowledged records.
         """
         starts = directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE)
         config = self._config_for(key.topic)
         copy = self._logs.open_in(directory, key, path, config, log_start_offset=starts.get(key, 0))
         if before is not None and copy.log_end_offset < before.log_end_offset:
-            # Neither this broker nor Kafka leaves this state. Keep the records and override the assignment.
-            _log.error("%s has fewer records than %r; keeping the original", path, before)
+            # A power failure during the switch took its last appends. Keep them, and override the assignment.
+            _log.warning("%s has fewer records than %r, so the move starts again", path, before)
             copy.abandon()
             self._begin(key, FutureLog(before, directory, path))
             return

@@ -25,7 +25,7 @@ from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.system.disk import Disk
+from barnabas.system.disk import TEMPORARY_SUFFIX, Disk
 from barnabas.system.worker import RunBlocking
 
 if TYPE_CHECKING:
@@ -74,14 +74,16 @@ class DamagedLogs:
         folder, name = os.path.split(path)
         key, stem = parse_name(os.path.basename(folder)), name.removesuffix(LOG_SUFFIX)
         if key is None or key not in self._logs:
+            folder, key = path, parse_name(name)
+        if key is None or (known := self._logs.get(key)) is None:
             return None
-        known = self._logs[key]
+        segment = None
         if is_offset(stem):
             segment = known.segments.floor(int(stem))
-        else:
-            segment = (
-                known.segments.active if folder == known.path and not self._disk.is_dir(folder) else None
-            )
+        elif folder == known.path and not self._disk.is_dir(folder):
+            segment = known.segments.active
+        elif folder == known.path and (path == folder or name.endswith(TEMPORARY_SUFFIX)):
+            return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{path} was missing")  # the directory is back
         if segment is None or not known.report_if_removed(segment):
             return None
         code = ErrorCode.CORRUPT_MESSAGE if segment.sealed else ErrorCode.KAFKA_STORAGE_ERROR

@@ -44,6 +44,7 @@ def write_back(
     if leaves_room:
         require_room(disk, known.path, size)
     yield from _restore_directory(known, require_current)
+    known.reopen_offsets_note()
     with closing(disk.open(staged, create=True)) as copy:
         for position in range(0, size, PIECE_BYTES):
             source, length = segment.leased, min(PIECE_BYTES, size - position)
@@ -56,7 +57,12 @@ def write_back(
         copy.truncate(size)
         yield from in_thread(copy.sync)
     require_current()
-    if segment.size != size:  # appends go on whenever a file has the segment's name
+    if segment.is_removed() and disk.exists(path := segment.path(LOG_SUFFIX)):
+        kept = yield from in_thread(partial(quarantine.quarantine, disk, path, 0))
+        require_current()
+        if kept is not None:
+            log.warning("%s was replaced by another file, which is kept as %s", path, kept)
+    if segment.size != size:  # appends go on whenever the open file has the segment's name
         raise OSError(errno.EAGAIN, "records were appended during the copy")
     yield from install(known, segment, staged)
     log.warning("%s was removed, and is written back", segment.path(LOG_SUFFIX))
@@ -88,7 +94,6 @@ def _restore_directory(known: Log, require_current: Callable[[], None]) -> Steps
     files.add(f"{known.path}/{SEGMENTS_FILE}", encode_segments(notes))
     files.add(path, topic_id_content(known.topic_id))
     yield from replace_durably(disk, known.path, files, is_current)
-    known.reopen_offsets_note()
 
 
 def _copy_piece(source: DiskFile, copy: DiskFile, position: int, length: int) -> None:
@@ -108,8 +113,7 @@ def install(known: Log, segment: LogSegment, staged: str) -> Steps[None]:
     segment.adopt_file(staged)
     with suppress(OSError):  # a roll or a shutdown writes them again, and recovery rebuilds them
         segment.write_indexes()
-    if known.durability.held is not None and known.flushes is not None:
-        known.flushes.flush_soon(known)
+    known.sync_withheld()
     yield from in_thread(partial(known.directory.disk.sync_dir, known.path))
 
 
