@@ -19,10 +19,10 @@ from harness.sim.disk import MemoryDisk
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 from tests.damage.replicas import PATH, VALUES, damaged, filled, stored, wait_until_healed
+from tests.support.group_commit_setup import GroupCommitHarness, end_all
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import batch
 from tests.unit.replica.flushed_setup import FlushedBroker, code
-from tests.unit.storage.flush.test_group_commit import GroupCommitHarness, end_all
 
 
 def values_on_disk(folder):

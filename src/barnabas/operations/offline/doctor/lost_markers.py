@@ -125,7 +125,7 @@ class LostMarkers:
         return max([self._producers.open_since(producer_id), *aborts]) < self.uploaded_end
 
     def resolve(self, finding: Finding) -> Finding:
-        """Return a finding with the markers that end its transactions, and with the records that it may hide."""
+        """Return a finding with the markers that end its transactions, and the records that it may hide."""
         loss = finding.loss
         if loss.records <= 0 or not self._doubts.get(loss.first_offset):
             return finding
