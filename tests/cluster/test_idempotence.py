@@ -24,8 +24,11 @@ def numbered(stage, count, producer_id=7):
     return [requests.produce(stage.topic_id, 0, batch, timeout_ms=20_000) for batch in batches]
 
 
-def send_together(stage, node_id, pipelined):
+def send_together(stage, node_id, pipelined, software=None):
     channel, responses = stage.channel(), []
+    if software:
+        greeting = m.ApiVersionsRequest(client_software_name=software, client_software_version="1")
+        channel.send(("localhost", node_id), greeting, lambda _: None, 50_000)
     for request in pipelined:
         channel.send(("localhost", node_id), request, responses.append, 50_000)
     stage.run_for(100)
@@ -130,6 +133,10 @@ def unreplicated(stage, number):
     flushes.flush_soon(log)
 
 
+def send_as_librdkafka(stage, node_id, pipelined):
+    return send_together(stage, node_id, pipelined, "confluent-kafka-python")
+
+
 def codes(responses):
     return [one.error_code for response in responses for one in response.responses[0].partition_responses]
 
@@ -147,7 +154,7 @@ def test_idempotent_requests_overlap_until_one_shares_a_partition(stage, transac
     producer = WideProducer(stage, transactional_id)
     with stage.holding(2, 1):
         pipelined = [{0: 1}, {1: 1, 2: 1}, {3: 1}, {4: 1, 2: 2}, {5: 1}]
-        responses = send_together(stage, 1, map(producer.request, pipelined))
+        responses = send_as_librdkafka(stage, 1, map(producer.request, pipelined))
         assert (producer.stored(), responses) == ([1, 1, 1, 1, 0, 0], [])
     stage.run_until(lambda: len(responses) == 5)
     assert (producer.stored(), codes(responses)) == ([1, 1, 2, 1, 1, 1], [E.NONE] * 7)
@@ -157,7 +164,7 @@ def test_a_partition_is_reserved_until_its_response_is_sent_and_no_longer(stage)
     producer = WideProducer(stage)
     with unreplicated(stage, 2):
         with unreplicated(stage, 0):
-            responses = send_together(stage, 1, map(producer.request, [{0: 1}, {1: 1}, {2: 1}, {1: 2}]))
+            responses = send_as_librdkafka(stage, 1, map(producer.request, [{0: 1}, {1: 1}, {2: 1}, {1: 2}]))
             assert stage.partition(1, TOPIC, 1).high_watermark == 2
             assert (producer.stored()[1], responses) == (1, [])
         stage.run_for(100)
@@ -167,14 +174,14 @@ def test_a_partition_is_reserved_until_its_response_is_sent_and_no_longer(stage)
 def test_a_retried_batch_reserves_its_partition_and_a_refused_request_stops_the_overlap(stage):
     producer = WideProducer(stage)
     with stage.holding(2, 1):
-        send_together(stage, 1, [producer.request({0: 1})])
-        repeated = send_together(stage, 1, map(producer.request, [{0: 1}, {0: 2}]))
+        send_as_librdkafka(stage, 1, [producer.request({0: 1})])
+        repeated = send_as_librdkafka(stage, 1, map(producer.request, [{0: 1}, {0: 2}]))
         pipelined = [
             producer.request({1: 1}),
             producer.request({2: 1}, bytes(2000)),
             producer.request({3: 1}),
         ]
-        refused = send_together(stage, 1, pipelined)
+        refused = send_as_librdkafka(stage, 1, pipelined)
         assert producer.stored() == [1, 1, 0, 0, 0, 0]
     stage.run_until(lambda: len(repeated + refused) == 5)
     assert (codes(repeated), codes(refused)) == ([E.NONE] * 2, [E.NONE, E.MESSAGE_TOO_LARGE, E.NONE])
@@ -184,13 +191,21 @@ def test_overlapping_requests_leave_the_next_leader_a_gap_in_each_partition(stag
     producer = WideProducer(stage)
     in_flight = [producer.request({number: sequence}) for sequence in (1, 2) for number in (0, 1)]
     with unreplicated(stage, 0), unreplicated(stage, 1):
-        assert send_together(stage, 1, in_flight) == []
+        assert send_as_librdkafka(stage, 1, in_flight) == []
         stage.kill(1)
     stage.wait_for_isr(2)
     stage.ask(2, requests.set_config(2, TOPIC, "min.insync.replicas", "1")), stage.run_for(100)
     assert producer.stored(2)[:2] == [1, 1]
     assert codes([stage.ask(2, producer.request({0: 3, 1: 3}))]) == [E.OUT_OF_ORDER_SEQUENCE_NUMBER] * 2
     assert retried(stage, 2, in_flight) == [(E.NONE, 1), (E.NONE, 1), (E.NONE, 2), (E.NONE, 2)]
+
+
+@pytest.mark.parametrize("software", ["apache-kafka-java", None])
+def test_the_next_leader_has_only_the_oldest_request_of_a_client_that_can_overtake_retries(stage, software):
+    producer = WideProducer(stage)
+    with unreplicated(stage, 0):
+        assert send_together(stage, 1, map(producer.request, [{0: 1}, {1: 1}, {2: 1}]), software) == []
+        assert producer.stored(2) == [1, 0, 0, 0, 0, 0]
 
 
 def test_five_idempotent_requests_share_a_sync_on_a_partition_without_other_replicas():

@@ -2,7 +2,8 @@
 
 If another broker could lead a partition next, a connection stores one unacknowledged idempotent batch there
 at most. Producers rely on the sequence gap that its successors then leave, as in Apache Kafka (ADR 15). So
-the batch reserves its partition until the response, and requests for other partitions go on.
+the batch reserves its partition until the response. Requests for other partitions go on only for librdkafka,
+which sends a new leader nothing before the old one's batches have returned.
 
 The next request is checked before it starts, so the rule is the same for the fast path and the Python path.
 """
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.errors import DecodeError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
+from barnabas.net.client_information import is_librdkafka
 from barnabas.protocol import messages
 
 if TYPE_CHECKING:
@@ -30,6 +32,9 @@ def pipeline_produce(context: RequestContext, idempotent: Sequence[AppendPartiti
         for one in idempotent
         if (known := image.partition(one.topic, one.partition)) and len(known.replicas) > 1
     ]
+    software = context.connection.context
+    if reserved and context.is_whole and not (software and is_librdkafka(software.name)):
+        return
     context.allow_pipelining(is_idempotent=bool(idempotent), reserved=reserved)
 
 

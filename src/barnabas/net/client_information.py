@@ -12,3 +12,8 @@ class ClientInformation(NamedTuple):
 
     name: str = UNKNOWN
     version: str = UNKNOWN
+
+
+def is_librdkafka(software: str) -> bool:
+    """Whether a software name is that of librdkafka or of a binding to it."""
+    return "rdkafka" in software or software.startswith("confluent-kafka")

@@ -11,6 +11,7 @@ from typing import Final
 from barnabas.base.commands import abort_command
 from barnabas.base.quantities import counted
 from barnabas.client.groups import GroupMember
+from barnabas.net.client_information import is_librdkafka
 from barnabas.operations.diagnosis import thresholds as limits
 from barnabas.operations.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.operations.diagnosis.evidence import Change, PartitionEvidence, Reader
@@ -201,10 +202,6 @@ def _unused_start(case: Case, partition: PartitionEvidence, member: GroupMember 
     )
 
 
-def _is_librdkafka(reader: Reader) -> bool:
-    return "rdkafka" in reader.software or reader.software.startswith("confluent-kafka")
-
-
 class _Stall:
     """Words the findings for one partition whose commit has not moved for `stuck_ms`."""
 
@@ -320,7 +317,7 @@ class _Stall:
             evidence.append(_LOOKS_THE_SAME)
         if self._stuck_ms <= limits.AUTO_COMMIT_MS:
             evidence.append("An automatic commit may still come: auto.commit.interval.ms is 5000 by default.")
-        if _is_librdkafka(reader) and self._partition.committed:
+        if is_librdkafka(reader.software) and self._partition.committed:
             evidence.append(
                 f"With automatic commits, it may be blocked at offset {self._partition.committed - 1}: "
                 "librdkafka does not wait until a record is processed."
@@ -335,7 +332,7 @@ class _Stall:
             limits.SAME_MOMENT_MS, self._case.settle_ms
         )
         has_room = reader.offset - offset < limits.FEW_RECORDS or reader.sent_offset <= offset
-        return fetches_others or (_is_librdkafka(reader) and has_room)
+        return fetches_others or (is_librdkafka(reader.software) and has_room)
 
     def rereading(self, offset: int, count: int) -> Finding:
         return self._finding(
