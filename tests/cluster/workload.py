@@ -55,6 +55,7 @@ def tiered_storage(directory):
         "remote.log.manager.task.interval.ms": "500",
         "remote.log.manager.task.retry.backoff.max.ms": "500",
         "log.flush.scheduler.interval.ms": "500",
+        "log.flush.interval.ms": str(2**63 - 1),  # or the line above would sync every log twice a second
     }
 
 
