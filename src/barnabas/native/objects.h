@@ -67,8 +67,8 @@ typedef PyObject *Decline;
 /* A new reference to the result of a method. The arguments are those of PyObject_CallMethod, which would create the
  * name at every call, and so miss the interpreter's cache of methods. */
 #define CALL(object, name, ...) __extension__({ \
-    PyObject *receiver = object; \
-    PyObject *method = !receiver || PyErr_Occurred() ? NULL : PyObject_GetAttr(receiver, TEXT(name)); \
+    PyObject *receiver = object, *method_name = TEXT(name); \
+    PyObject *method = !receiver || PyErr_Occurred() ? NULL : PyObject_GetAttr(receiver, method_name); \
     PyObject *returned = method ? PyObject_CallFunction(method, __VA_ARGS__) : NULL; \
     Py_XDECREF(method); \
     returned; })
