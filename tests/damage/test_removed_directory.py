@@ -194,3 +194,18 @@ def test_work_that_misses_it_does_not_take_the_log_directory_offline(name, is_ba
     error = log.directory.failed(FileNotFoundError(errno.ENOENT, "missing", log.path + name), "working")
     assert (error.code, log.directory.online) == (E.KAFKA_STORAGE_ERROR, True)
     assert log.lacks_active_file() != is_back
+
+
+def test_a_note_that_cannot_be_written_does_not_cost_the_only_copy():
+    def fail(_, path):
+        if path.endswith(log_notes.SYNCED_FILE):
+            raise OSError(errno.EIO, "Input/output error", path)
+
+    machine = GroupCommitHarness()
+    log = machine.log(batches=2)
+    end_all(machine.syncs)
+    path, size = log.segments.active.path(".log"), log.size
+    remove_tree(machine.disk, log.path)
+    machine.disk.on_operation = fail
+    assert not machine.manager.shutdown()
+    assert machine.disk.size(path) == size

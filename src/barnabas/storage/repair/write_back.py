@@ -44,7 +44,6 @@ def write_back(
     if leaves_room:
         require_room(disk, known.path, size)
     yield from _restore_directory(known, require_current)
-    known.reopen_offsets_note()
     with closing(disk.open(staged, create=True)) as copy:
         for position in range(0, size, PIECE_BYTES):
             source, length = segment.leased, min(PIECE_BYTES, size - position)
@@ -66,6 +65,8 @@ def write_back(
         raise OSError(errno.EAGAIN, "records were appended during the copy")
     yield from install(known, segment, staged)
     log.warning("%s was removed, and is written back", segment.path(LOG_SUFFIX))
+    with suppress(ApiError):  # it may take the log directory offline, so it comes after the copy
+        known.reopen_offsets_note()
 
 
 def _restore_directory(known: Log, require_current: Callable[[], None]) -> Steps[None]:
