@@ -78,9 +78,9 @@ class LeaderEpochs:
         if self.is_outdated(end_offset):
             self._writer = None
             if replacements is not None:
-                replacements.add(self._path, self._content())
+                replacements.add(self._path, self.content())
             else:
-                write_file_durably(disk, self._path, self._content())
+                write_file_durably(disk, self._path, self.content())
             self._note_written()
 
     def persist_in_steps(self, disk: Disk, is_wanted: Callable[[], bool]) -> Steps[None]:
@@ -93,7 +93,7 @@ class LeaderEpochs:
         """
         files, entries = FileReplacements(disk), self._entries.copy()
         self._writer = files
-        files.add(self._path, self._content())
+        files.add(self._path, self.content())
 
         def is_current() -> bool:
             return self._writer is files and self._entries == entries and is_wanted()
@@ -101,7 +101,8 @@ class LeaderEpochs:
         if (yield from replace_durably(disk, os.path.dirname(self._path), files, is_current)):
             self._note_written()
 
-    def _content(self) -> bytes:
+    def content(self) -> bytes:
+        """Return what the checkpoint file should hold."""
         return checkpoint_file.content_of(f"{epoch} {start_offset}" for epoch, start_offset in self._entries)
 
     def _note_written(self) -> None:

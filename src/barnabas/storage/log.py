@@ -44,6 +44,7 @@ from barnabas.storage.log_damage import FINDINGS_MAX, HOLE, WHOLE_LOG, LogDamage
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_lookup import SearchProgress, TimestampOffset, find_offset_for_timestamp
 from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import topic_id_content, write_topic_id
 from barnabas.storage.producer_state.entry import BatchMetadata
@@ -820,11 +821,11 @@ class Log:
         damage = self.damage_record()
         rest = range(offset, damage.missing_start.stop) or range(0)
         try:
-            log_notes.write_missing_start(self.directory.disk, self.path, rest)
+            # Retention must work on a full disk.
+            with warning_on_failure(f"write {self.path}/{log_notes.MISSING_START_FILE}", only_if_full=True):
+                log_notes.write_missing_start(self.directory.disk, self.path, rest)
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
-                raise self.directory.failed(error, f"deleting records of {self.name}") from error
-            log.warning("cannot write %s/%s: %s", self.path, log_notes.MISSING_START_FILE, error)
+            raise self.directory.failed(error, f"deleting records of {self.name}") from error
         damage.missing_start = rest
 
     def advance_log_start_after_sync(self, offset: int) -> None:

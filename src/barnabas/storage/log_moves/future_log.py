@@ -186,7 +186,7 @@ class FutureLog:
             self._limit_doublings += 1
             self._add_copies(step, bytes_max)
         elif (
-            (point.start_offset, point.epochs) != (source.log_start_offset, self._epochs())
+            (point.start_offset, point.epochs) != (source.log_start_offset, source.leader_epochs.content())
             # A background flush or a changed config can expose more than the copy has synced.
             or visible_end.message_offset - point.end.message_offset >= source.config.flush_messages
         ):
@@ -197,7 +197,7 @@ class FutureLog:
 
     def _add_sync_point(self, step: CopyStep) -> None:
         """Add all that recovery needs to find every record that the log has now."""
-        source, epochs = self.source, self._epochs()
+        source, epochs = self.source, self.source.leader_epochs.content()
         self._copy_rest(step)
         epochs_path = f"{self.path}/{checkpoint_file.LEADER_EPOCH_FILE}"
         step.write(epochs_path, epochs)
@@ -251,10 +251,6 @@ class FutureLog:
 
     def _allowed(self, bytes_max: int) -> int:
         return bytes_max << min(self._limit_doublings, 8)
-
-    def _epochs(self) -> bytes:
-        entries = self.source.leader_epochs.entries
-        return checkpoint_file.content_of(f"{epoch} {start_offset}" for epoch, start_offset in entries)
 
     def _remaining_bytes(self) -> int:
         copied = self._copied
