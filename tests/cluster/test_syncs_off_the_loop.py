@@ -170,7 +170,7 @@ def change_leaders_and_replicas(world, run):
 
 @pytest.mark.quick(matching="0-.*")
 @pytest.mark.parametrize("is_clustered", [False, True], ids=["alone", "cluster"])
-@pytest.mark.parametrize("seed", seeds(2, 20, 100))
+@pytest.mark.parametrize("seed", seeds(3, 20, 100))
 def test_a_whole_life_on_a_slow_disk_syncs_only_what_is_listed_on_the_event_loop(seed, is_clustered):
     intervals = (
         "log_flush_offset_checkpoint_interval_ms",
