@@ -255,15 +255,19 @@ def test_a_corrupt_file_of_purges_deletes_nothing(tiered, content):
     assert (tiered.served(), tiered.objects()) == (records, objects)
 
 
+def spoil(path, content):
+    path.unlink() if content is None else path.write_bytes(content)
+
+
 @pytest.mark.quick(cases=1)
-@pytest.mark.parametrize("content", [b"", b"0\n1\nx\n"])
+@pytest.mark.parametrize("content", [None, b"", b"0\n1\nx\n"])
 @pytest.mark.parametrize("then", ["nothing", "the partition is lost", "the broker replaces the file"])
-def test_no_repair_undoes_a_purge_whose_record_is_corrupt(tiered, outage, monkeypatch, content, then):
+def test_no_repair_undoes_a_purge_whose_record_is_lost(tiered, outage, monkeypatch, content, then):
     uploaded, path = tiered.uploaded(), tiered.site.data(1) / "tiered-purges-checkpoint"
     outage()
     tiered.purge(start := len(uploaded) // 2)
     tiered.site.kill(1)
-    path.write_bytes(content)
+    spoil(path, content)
     if then == "the partition is lost":
         shutil.rmtree(tiered.log)
     elif then == "the broker replaces the file":
@@ -281,17 +285,42 @@ def test_no_repair_undoes_a_purge_whose_record_is_corrupt(tiered, outage, monkey
     assert tiered.served()[0] == uploaded[start]
 
 
-def test_records_that_nobody_purged_return_once_the_corrupt_file_is_deleted(tiered):
+@pytest.mark.parametrize("content", [None, b""])
+def test_records_that_nobody_purged_return_once_the_operator_says_so(tiered, content):
     records, path = tiered.served(), tiered.site.data(1) / "tiered-purges-checkpoint"
     tiered.site.stop(1)
-    path.write_bytes(b"")
+    spoil(path, content)
     max(tiered.log.glob("*.index")).write_bytes(b"corrupt")
     assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 0
     tiered.set_log_start(len(records) // 2)
     assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 1
+    assert tiered.doctor(*LOSSLESS, *tiered.url, "--not-purged").exit_code == 0
+    assert tiered.served() == records
+
+
+def test_a_directory_that_never_had_the_file_of_purges_gets_one_without_an_alarm(tiered):
+    records, path = tiered.served(), tiered.site.data(1) / "tiered-purges-checkpoint"
+    tiered.site.stop(1)
     path.unlink()
+    assert tiered.served() == records
+    assert not tiered.has_said(path.name)
+    tiered.set_log_start(len(records) // 2)
     assert tiered.doctor(*LOSSLESS, *tiered.url).exit_code == 0
     assert tiered.served() == records
+
+
+def test_a_purge_outlasts_a_checkpoint_that_omits_the_log_start_as_apache_kafka_does(
+    tiered, outage, monkeypatch
+):
+    uploaded = tiered.uploaded()
+    outage()
+    tiered.purge(start := len(uploaded) // 2)
+    tiered.site.kill(1)
+    monkeypatch.undo()
+    (tiered.site.data(1) / LOG_START_OFFSET_FILE).write_text("0\n0\n")
+    assert tiered.served()[0] == uploaded[start]
+    tiered.site.run_for(3000)
+    assert tiered.uploaded()[0] != uploaded[0]
 
 
 # One path gives records up

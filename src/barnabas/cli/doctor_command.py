@@ -100,6 +100,11 @@ _SHOWN_FINDINGS_MAX = 200
 )
 @click.option("--remote-endpoint", metavar="URL", help="As remote.log.storage.endpoint.")
 @click.option("--remote-region", metavar="NAME", help="As remote.log.storage.region.")
+@click.option(
+    "--not-purged",
+    is_flag=True,
+    help="With --remote-url: let a repair serve hidden records although the record of purges is lost.",
+)
 @click.option("--quiet", "-q", is_flag=True, help="No progress.")
 @lines_output_option
 def command(
@@ -119,6 +124,7 @@ def command(
     partitions: tuple[str, ...] = (),
     offsets: tuple[str, ...] = (),
     trust_copy: bool = False,
+    not_purged: bool = False,
 ) -> None:
     """Check the log directories of a stopped broker for corruption, and repair them.
 
@@ -146,10 +152,7 @@ def command(
     repair = "lossless" if restore else repair
     if live and repair:
         raise click.UsageError("--repair needs a stopped broker; it cannot be used with --live")
-    if (remote_url or remote_endpoint or remote_region) and (
-        problem := store_problem(remote_url, remote_endpoint, remote_region)
-    ):
-        raise click.UsageError(problem.replace("remote.log.storage.", "--remote-"))
+    _check_remote_options(remote_url, remote_endpoint, remote_region, not_purged=not_purged)
     roots = list(dict.fromkeys(os.path.abspath(path) for path in paths))
     progress = _Progress(quiet=quiet)
     silence_logging(context)
@@ -162,9 +165,8 @@ def command(
         progress.done()
     try:
         _require_partitions(found, partitions)
-        examine_remote(
-            found, open_store(remote_url, remote_endpoint, remote_region) if remote_url else None, jobs
-        )
+        store = open_store(remote_url, remote_endpoint, remote_region) if remote_url else None
+        examine_remote(found, store, jobs, not_purged=not_purged)
         _show(found, output)
         code = EXIT_OK if found.is_clean else EXIT_FAILURE
         has_work = any(finding.starts_repair for finding in found.all_findings())
@@ -196,6 +198,15 @@ def _check_copy_options(mode: str | None, restore: str | None, copy: str | None,
         raise click.UsageError("use --restore alone, and --copy-from with --repair")
     if is_trusted and not copy:
         raise click.UsageError("--trust-copy needs --copy-from")
+
+
+def _check_remote_options(
+    url: str | None, endpoint: str | None, region: str | None, *, not_purged: bool
+) -> None:
+    if not_purged and not url:
+        raise click.UsageError("--not-purged needs --remote-url")
+    if (url or endpoint or region) and (problem := store_problem(url, endpoint, region)):
+        raise click.UsageError(problem.replace("remote.log.storage.", "--remote-"))
 
 
 def _scope(mode: str | None, partitions: tuple[str, ...], offsets: tuple[str, ...]) -> Scope:

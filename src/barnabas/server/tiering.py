@@ -102,12 +102,20 @@ class Tiering:
         self._backoff_ms = settings.integer("remote.log.manager.task.retry.backoff.ms")
         self._backoff_max_ms = settings.integer("remote.log.manager.task.retry.backoff.max.ms")
         self._closer = self._runner("closer")
-        self._purges = Purges(disk, directory, self._runner("purges", 1).run_blocking)
-        self._purges.keep_only(services.image.topics_by_id)
-        services.replicas.record_purge = self._record_purge
         self._context = self._make_context(settings, entropy, disk)
         self._configure()
+        self._purges = Purges(
+            disk, directory, self._runner("purges", 1).run_blocking, may_have_purged=self._may_have_purged()
+        )
+        self._purges.keep_only(services.image.topics_by_id)
+        services.replicas.record_purge = self._record_purge
         self._tick()
+
+    def _may_have_purged(self) -> bool:
+        registry, tiered = self._services.logs.registry, self._enabled | self._topics.recorded
+        if tiered and any(registry.checkpoints.unopened_starts.values()):
+            return True
+        return any(log.log_start_offset > 0 and log.topic_id in tiered for log in registry.logs.values())
 
     def _make_context(self, settings: Settings, entropy: Entropy, disk: Disk) -> TieredContext:
         cache_dir, page_cache = settings.text("remote.log.cache.dir"), PageCache()

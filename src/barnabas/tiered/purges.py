@@ -1,35 +1,35 @@
 """Stores how far each tiered log was deleted on purpose, until a manifest can be trusted to have it.
 
 The log start offset cannot tell, because a repair or a restore may have written it. Only a running broker
-writes this file, from `Log.proven_start`. Without it, purged objects stay in the store until they expire.
+writes this file, from `Log.proven_start`. It is written even without an entry, so a missing file proves
+nothing. Without it, purged objects stay in the store until they expire, and no repair serves them unasked.
 """
 
 import logging
 import os
 from collections.abc import Callable, Container, Iterable
-from contextlib import suppress
 
 from barnabas.base.uuids import uuid_from_text, uuid_text
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError, read_lines, write_lines
 from barnabas.storage.log import Log
-from barnabas.system.disk import Disk
+from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.worker import RunBlocking
 
 _log = logging.getLogger(__name__)
 
 FILE_NAME = "tiered-purges-checkpoint"
 CORRUPT_NAME = f"{FILE_NAME}.corrupt"
-"""A corrupt file that a broker has replaced. It shows that the new one may lack purges."""
+"""Stands for a corrupt or missing file that a broker has replaced. The new one may lack purges."""
 
 
 def read_purges(disk: Disk, directory: str) -> dict[tuple[bytes, int], int] | None:
-    """Return the stored offsets by topic id and partition; None if the file is corrupt. Raises OSError."""
+    """Return the offsets by topic id and partition; None for a corrupt or missing file. Raises OSError."""
     path = f"{directory}/{FILE_NAME}"
     try:
         lines = read_lines(disk, path)
-        if lines is not None and not disk.size(path):
+        if lines is None or not disk.size(path):
             return None  # even a file without entries has a header
-        rows = [line.split() for line in lines or ()]
+        rows = [line.split() for line in lines]
         return {(uuid_from_text(topic_id), int(number)): int(offset) for topic_id, number, offset in rows}
     except CheckpointError, ValueError:
         return None
@@ -40,26 +40,41 @@ class Purges:
 
     Args:
         run_blocking: must run its work in order, on a thread that never waits for the store.
+        may_have_purged: a tiered log starts above offset 0, or is not open.
     """
 
-    def __init__(self, disk: Disk, directory: str, run_blocking: RunBlocking) -> None:
+    def __init__(
+        self, disk: Disk, directory: str, run_blocking: RunBlocking, *, may_have_purged: bool
+    ) -> None:
         self._disk = disk
         self._path = f"{directory}/{FILE_NAME}"
         self._run_blocking = run_blocking
         stored = read_purges(disk, directory)
-        if stored is None:
-            _log.warning("%s is corrupt, so the objects of a recent purge may stay in the store", self._path)
-        self._corrupt_path = f"{directory}/{CORRUPT_NAME}" if stored is None else None
+        is_missing = not disk.exists(self._path)
+        is_lost = may_have_purged if is_missing else stored is None
+        if is_lost:
+            _log.warning(
+                "%s is %s, so the objects of a recent purge may stay in the store",
+                self._path, "missing" if is_missing else "corrupt",
+            )  # fmt: skip
+        self._corrupt_path = f"{directory}/{CORRUPT_NAME}" if is_lost else None
         self._offsets = stored or {}
-        self._written = self._offsets.copy()
-        self._is_changed = self._is_failing = False
+        self._unapplied = self._offsets.copy()
+        self._written = None if is_missing else self._offsets.copy()
+        self._is_changed, self._is_failing = is_missing, False
 
     def exchange(self, topic_id: bytes, log: Log) -> None:
         """Give a log what an earlier run has stored, and note for `write` what it has deleted since."""
-        stored = self._offsets.get((topic_id, log.partition), 0)
+        key = topic_id, log.partition
+        # Apache Kafka does not checkpoint a log start offset that its first segment implies. No local record
+        # is deleted here, because a repair or a restore may have put it there.
+        purged = min(self._unapplied.pop(key, 0), log.local_log_start_offset)
+        if purged > log.log_start_offset and log.directory.online:
+            log.advance_log_start(purged)
+        stored = self._offsets.get(key, 0)
         log.proven_start = max(log.proven_start, min(stored, log.log_start_offset))
-        if log.proven_start != stored:
-            self._offsets[topic_id, log.partition], self._is_changed = log.proven_start, True
+        if (proven := min(log.proven_start, log.log_start_offset)) != stored:
+            self._offsets[key], self._is_changed = proven, True
 
     def write_changes(self) -> None:
         if self._is_changed:
@@ -89,9 +104,11 @@ class Purges:
         offsets = self._offsets.copy()
         if offsets != self._written:
             if self._corrupt_path is not None:
-                with suppress(FileNotFoundError):
+                if self._disk.exists(self._path):
                     self._disk.rename(self._path, self._corrupt_path)
-                self._disk.sync_dir(os.path.dirname(self._path))
+                    self._disk.sync_dir(os.path.dirname(self._path))
+                else:
+                    write_file_durably(self._disk, self._corrupt_path, b"")
                 self._corrupt_path = None
             lines = (
                 f"{uuid_text(topic_id)} {number} {offset}" for (topic_id, number), offset in offsets.items()

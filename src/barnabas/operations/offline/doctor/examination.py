@@ -55,7 +55,7 @@ class Examination:
     Attributes:
         store: the remote tier, if the operator has named it.
         purges: with a store, the offsets of `tiered/purges.py`.
-        corrupt_purges: with a store, the corrupt files whose purges those offsets may lack.
+        purge_doubts: with a store, the reasons why those offsets may lack purges.
     """
 
     roots: list[RootReport] = field(default_factory=list)
@@ -64,7 +64,7 @@ class Examination:
     findings: list[Finding] = field(default_factory=list)
     store: ObjectStore | None = None
     purges: dict[tuple[bytes, int], int] = field(default_factory=dict)
-    corrupt_purges: list[str] = field(default_factory=list)
+    purge_doubts: list[str] = field(default_factory=list)
 
     def all_findings(self) -> Iterator[Finding]:
         yield from self.findings

@@ -35,15 +35,19 @@ from barnabas.tiered.store import CorruptObjectError, ObjectStore
 _NOTE = "remote-tier"
 
 
-def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> None:
+def examine_remote(found: Examination, store: ObjectStore | None, jobs: int, *, not_purged: bool) -> None:
     """Download and check the partitions' tiered data, adding findings; without a store, only add notes.
+
+    Args:
+        not_purged: the operator says that no hidden record was purged, unless that purge is recorded.
 
     Raises:
         StoreError: the store is unavailable.
     """
     found.store = store
-    for root in found.roots if store else ():
-        _add_purges(found, root.path)
+    if store:
+        doubts = _add_purges(found)
+        found.purge_doubts = [] if not_purged else doubts
     for target, report in found.partitions:
         if store is None and report.tier_doubt and found.cluster.image:
             report.add(note(_NOTE, report.path, "has a remote tier, which is only checked with --remote-url"))
@@ -52,14 +56,18 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
             report.add_all(_check_objects(objects, history, report, _served_from(target, report), jobs))
 
 
-def _add_purges(found: Examination, root: str) -> None:
-    disk = OsDisk()
-    purges = read_purges(disk, root)
-    found.purges |= purges or {}
-    if purges is None:
-        found.corrupt_purges.append(f"{root}/{FILE_NAME}")
-    if disk.exists(f"{root}/{CORRUPT_NAME}"):
-        found.corrupt_purges.append(f"{root}/{CORRUPT_NAME}")
+def _add_purges(found: Examination) -> list[str]:
+    """Read the purges, which any one of the directories may have, and return why some may be missing."""
+    disk, doubts = OsDisk(), []
+    holders = [root.path for root in found.roots if disk.exists(f"{root.path}/{FILE_NAME}")]
+    for root in holders:
+        purges = read_purges(disk, root)
+        found.purges |= purges or {}
+        if purges is None:
+            doubts.append(f"{root}/{FILE_NAME} is empty or corrupt")
+        if disk.exists(f"{root}/{CORRUPT_NAME}"):
+            doubts.append(f"{root}/{CORRUPT_NAME} shows that the record of purges was lost once")
+    return doubts if holders else [f"{FILE_NAME} is missing"]
 
 
 def examine_again(found: Examination, *, jobs: int, changed: Collection[str]) -> None:
@@ -115,12 +123,11 @@ def _report_hidden(found: Examination, report: PartitionReport, hidden: range, s
     cause = (
         f"offsets {hidden[0]} to {hidden[-1]} are in the remote tier, but below the log start offset {start}"
     )
-    if found.corrupt_purges:
-        files = " and ".join(found.corrupt_purges)
+    if found.purge_doubts:
         cause += (
-            f"; no repair serves them, because they may have been purged and {files} is empty or corrupt. "
-            "If they were, start the broker, repeat the purge and check again. If not, delete that file and "
-            "repair again"
+            f"; no repair serves them, because they may have been purged: {' and '.join(found.purge_doubts)}"
+            ". If they were, start the broker, repeat the purge and check again. If not, repair with "
+            "--not-purged"
         )
         report.add(damage("hidden-records", report.path, cause))
         return
