@@ -1,16 +1,23 @@
 """Nothing expires by accident: after a backfill, before a group has read it, or under a wrong clock."""
 
 import os
+from random import Random
+from types import SimpleNamespace
 
 import pytest
 
+from barnabas.config.definitions import BrokerConfigs
+from barnabas.metadata.topic_configs import topic_log_config
+from barnabas.protocol import messages as m
 from barnabas.server.downtime import ClockReading
 from barnabas.storage.broker_files import CLOCK_FILE
+from barnabas.storage.retention import RetentionRules
+from barnabas.tiered.history import is_expired
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support.aging import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, AgingBroker, SettableClock
 
-WEEK = "log.retention.hours=168"
+STRICT = "compatibility.strict=true"
 FOR_EVER = {"retention_ms": "-1"}
 
 
@@ -26,24 +33,42 @@ def segment_of(directory, topic):
 # Old timestamps
 
 
-def test_a_backfill_stays_for_the_default_retention_after_its_write(tmp_path):
+def test_a_backfill_stays_after_its_write_for_the_retention_or_a_week(tmp_path):
+    days = {"default": None, "shorter": 2, "same": 7, "longer": 20}
     with AgingBroker(tmp_path) as broker:
-        backfill(broker, "copied")
-        backfill(broker, "chosen", retention_ms=str(7 * DAY_MS))
-        broker.check_everything()
-        assert (broker.start_offset("copied"), broker.start_offset("chosen")) == (0, 1)
+
+        def kept():
+            broker.check_everything()
+            return {topic for topic in days if broker.start_offset(topic) == 0}
+
+        for topic, count in days.items():
+            backfill(broker, topic, **({"retention_ms": str(count * DAY_MS)} if count else {}))
+        assert kept() == set(days)
         broker.advance(6 * DAY_MS)
-        broker.check_everything()
-        assert broker.start_offset("copied") == 0
+        assert kept() == {"default", "same", "longer"}
         broker.advance(DAY_MS)
-        broker.check_everything()
-        assert broker.start_offset("copied") == 1
+        assert not kept()
 
 
-@pytest.mark.parametrize(("overrides", "is_temporary"), [([WEEK], False), ([], True)])
-def test_a_backfill_expires_as_in_kafka_with_a_set_retention_or_on_a_temporary_broker(
-    tmp_path, overrides, is_temporary
-):
+@pytest.mark.parametrize("seed", range(5))
+def test_a_longer_retention_never_expires_a_segment_that_a_shorter_one_keeps(seed):
+    chance, now_ms = Random(seed), 1000 * DAY_MS
+    rules, brokers = RetentionRules(now_ms=now_ms), BrokerConfigs(broker={}, cluster={}, static={})
+    values = [*sorted({0, 7 * DAY_MS, *(chance.randrange(90 * DAY_MS) for _ in range(20))}), -1]
+    configs = [topic_log_config({"retention.ms": str(ms)}, brokers, counts_writes=True) for ms in values]
+    configs.insert(values.index(7 * DAY_MS), topic_log_config({}, brokers, counts_writes=True))
+    outcomes = set()
+    for _ in range(500):
+        largest, written = (now_ms - int(chance.triangular(-9, 99, 0) * DAY_MS) for _ in range(2))
+        segment = SimpleNamespace(max_timestamp=largest, modified_ms=written)
+        expired = [is_expired(segment, config, rules) for config in configs]
+        assert expired == sorted(expired, reverse=True), segment
+        outcomes.add(sum(expired))
+    assert len(outcomes) > 10
+
+
+@pytest.mark.parametrize(("overrides", "is_temporary"), [([STRICT], False), ([], True)])
+def test_a_backfill_expires_as_in_kafka_on_a_strict_or_temporary_broker(tmp_path, overrides, is_temporary):
     with AgingBroker(tmp_path, *overrides, is_temporary=is_temporary) as broker:
         backfill(broker, "copied")
         broker.check_everything()
@@ -81,29 +106,56 @@ def leave_for_eight_days(broker):
     broker.create("emptied")
     for topic in ("kept", "emptied"):
         broker.produce(topic, b"read", b"unread")
-    commits = {"behind": ("kept", 1), "at the end": ("kept", 2), "too late": ("emptied", 1)}
+    commits = {
+        "behind": ("kept", 1),
+        "at the end": ("kept", 2),
+        "at the end of an empty log": ("emptied", 2),
+        "too late": ("emptied", 1),
+        "beyond the end": ("kept", 3),
+    }
     for group, (topic, offset) in commits.items():
         broker.commit(group, topic, offset)
     broker.advance(8 * DAY_MS)
     broker.check_everything()
     broker.advance(11 * MINUTE_MS)
-    wait_until(lambda: not broker.committed("at the end") and not broker.committed("too late"), "expiry")
+    wait_until(lambda: not broker.committed("beyond the end") and not broker.committed("too late"), "expiry")
     broker.advance(11 * MINUTE_MS)  # every shard has been scanned
     return [group for group in commits if broker.committed(group)]
 
 
-def test_an_offset_stays_while_its_log_has_records_after_it(tmp_path):
-    with AgingBroker(tmp_path) as broker:
-        assert leave_for_eight_days(broker) == ["behind"]
+WITHIN_THEIR_LOGS = ["behind", "at the end", "at the end of an empty log"]
+
+
+@pytest.mark.quick(cases=3)
+@pytest.mark.parametrize("minutes", [None, 10080, 11000])
+def test_an_offset_stays_while_it_is_within_its_log(tmp_path, minutes):
+    with AgingBroker(tmp_path, *([f"offsets.retention.minutes={minutes}"] if minutes else [])) as broker:
+        assert leave_for_eight_days(broker) == WITHIN_THEIR_LOGS
         with Wire(broker.port) as wire:
             assert b"unread" in bytes(wire.fetch("kept", broker.committed("behind")["kept"]).records)
 
 
-@pytest.mark.quick(cases=2)
+def test_a_commit_that_asks_for_more_than_the_default_keeps_no_less(tmp_path):
+    with AgingBroker(tmp_path) as broker:
+        broker.create("kept", **FOR_EVER)
+        broker.until_served(m.FindCoordinatorRequest(key="any"), 3)
+        partitions = [m.OffsetCommitRequestOffsetCommitRequestPartition(committed_offset=0)]
+        topics = [m.OffsetCommitRequestOffsetCommitRequestTopic(name="kept", partitions=partitions)]
+        for group, days in ("less", 6), ("more", 8):
+            request = m.OffsetCommitRequest(group_id=group, retention_time_ms=days * DAY_MS, topics=topics)
+            broker.until_served(request, 4, lambda response: response.topics[0].partitions[0])
+        broker.advance(9 * DAY_MS)
+        wait_until(lambda: not broker.committed("less"), "expiry")
+        broker.advance(11 * MINUTE_MS, 2)
+        assert broker.committed("more") == {"kept": 0}
+
+
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
-    ("overrides", "is_temporary"), [(["offsets.retention.minutes=10080"], False), ([], True)]
+    ("overrides", "is_temporary"),
+    [(["offsets.retention.minutes=10079"], False), ([STRICT], False), ([], True)],
 )
-def test_offsets_expire_as_in_kafka_with_a_set_retention_or_on_a_temporary_broker(
+def test_offsets_expire_as_in_kafka_below_the_default_or_on_a_strict_or_temporary_broker(
     tmp_path, overrides, is_temporary
 ):
     with AgingBroker(tmp_path, *overrides, is_temporary=is_temporary) as broker:
@@ -128,8 +180,13 @@ def test_an_offset_that_retention_has_passed_expires_although_the_topic_is_in_us
 
 def test_abandoned_offsets_expire_before_they_fill_the_coordinator(tmp_path):
     with AgingBroker(tmp_path) as broker:
-        assert leave_for_eight_days(broker) == ["behind"]
+        assert leave_for_eight_days(broker) == WITHIN_THEIR_LOGS
         limit = broker.broker.services.groups.runtime.state_limit
+        limit.bytes_max = limit.used_bytes * 2 + 2
+        broker.advance(11 * MINUTE_MS)
+        wait_until(lambda: not all(map(broker.committed, WITHIN_THEIR_LOGS)), "expiry")
+        broker.advance(11 * MINUTE_MS)
+        assert broker.committed("behind"), "an offset with records after it goes last"
         limit.bytes_max = limit.used_bytes * 2
         broker.advance(11 * MINUTE_MS)
         wait_until(lambda: not broker.committed("behind"), "expiry")
@@ -209,14 +266,17 @@ def test_without_a_readable_file_the_last_metadata_record_tells_the_downtime(use
         assert has_everything(broker)
 
 
-def test_a_full_disk_is_freed_during_the_hold(used):
+def test_the_hold_applies_on_a_full_disk(used):
     with booted(used, YEAR_MS) as broker:
-        assert has_everything(broker)
-        logs = broker.broker.services.logs
-        logs.directories[0].is_full = True
+        broker.create("sized", retention_bytes="0")
+        broker.produce("sized", b"v")
+        broker.broker.services.logs.directories[0].is_full = True
         broker.broker._space._check = lambda _: None
         broker.advance(6 * MINUTE_MS)
-        wait_until(lambda: broker.start_offset("orders") == 1, "retention")
+        wait_until(lambda: broker.start_offset("sized") == 1, "retention by size")
+        assert broker.start_offset("orders") == 0
+        broker.advance(HOUR_MS)
+        wait_until(lambda: broker.start_offset("orders") == 1, "the end of the hold")
 
 
 @pytest.mark.parametrize(("ahead_ms", "is_temporary"), [(20 * HOUR_MS, False), (YEAR_MS, True)])

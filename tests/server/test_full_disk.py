@@ -13,6 +13,7 @@ from barnabas.server.broker import StartError
 from harness.batches import build_batch
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import ClosedError, Wire
+from tests.support.aging import HOUR_MS, YEAR_MS, SettableClock
 from tests.support.mounts import small_file_system
 
 pytestmark = pytest.mark.extended
@@ -72,6 +73,30 @@ def test_startup_fails_on_a_full_disk_and_succeeds_with_a_shorter_retention(disk
         # The producer's state has outlived its records.
         assert wire.produce("t", batch(acknowledged - 2)).base_offset == acknowledged - 2
         assert wire.produce("t", batch(acknowledged)).base_offset == acknowledged
+
+
+@pytest.mark.parametrize("is_clock_right", [False, True])
+def test_startup_on_a_full_disk_ignores_a_long_downtime_for_an_hour(disk, is_clock_right):
+    def boot(ahead_ms):
+        clock = SettableClock(0)
+        clock.stepped_ms = ahead_ms
+        return ThreadedBroker(disk / "data", NO_RESERVE, clock=clock)
+
+    with boot(0) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t")
+        wire.produce("t", build_batch([bytes(500_000)], timestamp=int(time.time() * 1000)))
+    take_the_rest(disk)
+    segment = disk / "data" / "t-0" / f"{0:020}.log"
+    for ahead_ms in (YEAR_MS, YEAR_MS + HOUR_MS // 2):
+        with pytest.raises(StartError, match="No space left"):
+            boot(ahead_ms)
+        assert segment.stat().st_size > 500_000
+    if is_clock_right:
+        boot(YEAR_MS + HOUR_MS + 60_000).stop()
+    else:
+        with pytest.raises(StartError, match="No space left"):
+            boot(0)
+    assert segment.exists() != is_clock_right
 
 
 def test_startup_on_a_full_disk_frees_the_space_of_a_deleted_topic(disk):

@@ -95,13 +95,11 @@ class _Period:
     Attributes:
         began_ms, ended_ms: steady times.
         stepped_ms: wall time minus steady time.
-        ends_in_downtime: the step after it is the time during which the broker did not run.
     """
 
     began_ms: int
     ended_ms: float = math.inf
     stepped_ms: int
-    ends_in_downtime: bool = False
 
     def showed(self, timestamp_ms: int, until_ms: float) -> bool:
         return self.began_ms <= timestamp_ms - self.stepped_ms <= min(self.ended_ms, until_ms)
@@ -171,7 +169,6 @@ class Timeline:
         ended_ms = since_ms - stepped_ms
         # The period is empty, because this run dated nothing by the other clock.
         before = _Period(began_ms=ended_ms + 1, ended_ms=ended_ms, stepped_ms=stepped_ms - lead_ms)
-        before.ends_in_downtime = is_downtime
         with self._checking:
             self._periods = [before, *self._periods]
         if is_downtime:
@@ -207,18 +204,15 @@ class Timeline:
         """Return the monotonic time that has passed since a wall time."""
         return self.steady_ms() - self.steady_of(timestamp_ms)
 
-    def expiry_ms(self, timestamp_ms: int | None = None, *, counts_downtime: bool = False) -> int:
+    def expiry_ms(self, timestamp_ms: int | None = None) -> int:
         """Return the wall time without the forward steps of the last hour, to decide what has expired.
 
         Args:
             timestamp_ms: if only a faster clock has shown it, it ages by that one, so that a lowered
                 retention also applies to what was written since a step.
-            counts_downtime: include the time during which the broker did not run, however recently.
         """
         now_ms = self.steady_ms()
         recent = [period for period in self._periods if now_ms - period.ended_ms < HOLD_MS]
-        if counts_downtime:
-            recent = [period for period in recent if not period.ends_in_downtime]
         lowest_ms = min(period.stepped_ms for period in recent)
         if timestamp_ms is not None and timestamp_ms > now_ms + lowest_ms:
             for period in reversed(recent):
@@ -254,7 +248,7 @@ def _log_lead(wall_ms: int, lead_ms: int, held_until_ms: int) -> None:
 def _log_downtime(wall_ms: int, last_run_ms: int, held_until_ms: int) -> None:
     _log.warning(
         "the wall clock shows %s, and this broker last ran at about %s. Retention and expiration ignore the "
-        "time in between until %s, except on a full disk. If the clock is wrong, correct it before then",
+        "time in between until %s. If the clock is wrong, correct it before then",
         utc_text(wall_ms), utc_text(last_run_ms), utc_text(held_until_ms),
     )  # fmt: skip
 

@@ -130,7 +130,7 @@ SERVE_OPTIONS = (
         flag="--strict",
         field="strict",
         metavar=None,
-        help="Give clients Kafka's waits and errors where Barnabas is more lenient (compatibility.strict).",
+        help="Use Kafka's waits, errors and expiry where Barnabas is more lenient (compatibility.strict).",
     ),
     OptionSpec(
         flag="--kafka-version",

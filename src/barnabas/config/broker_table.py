@@ -762,7 +762,7 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("controlled.shutdown.timeout.ms", INT, "120000", LOW, "0..", "own", SINGLE_NODE,
      "How long a stopping broker keeps serving while it waits for the controller to move its leaderships."),
     ("compatibility.strict", BOOLEAN, "false", LOW, "", "own", APPLIED,
-     "Whether clients get Kafka's waits and errors where Barnabas is more lenient. Set by `--strict`."),
+     "Whether Kafka's waits, errors and expiry apply where Barnabas is more lenient. Set by `--strict`."),
     ("connections.parked.fetch", STRING, "complete", LOW, "in complete,mute", "own", APPLIED,
      "When a request follows a delayed fetch: `complete` responds to the fetch now; `mute` waits, as Kafka."
      " With `mute`, a connection's Produce requests also wait for replication or a sync one at a time."),

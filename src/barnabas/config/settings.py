@@ -276,6 +276,11 @@ class Settings:
         return self.boolean("compatibility.strict")
 
     @property
+    def expires_as_kafka(self) -> bool:
+        """Whether records and committed offsets expire by their timestamps alone."""
+        return self.is_temporary or self.is_strict
+
+    @property
     def kafka_release(self) -> KafkaRelease | None:
         """The release of `compatibility.kafka.version`, or None. Raises ValueError for an unknown one."""
         if (text := self.text("compatibility.kafka.version")) is None:

@@ -13,7 +13,7 @@ from dataclasses import fields
 from typing import Any, Final
 
 from barnabas.config.broker_checks import usable_configs
-from barnabas.config.definitions import TOPIC, BrokerConfigs, ConfigError, ConfigSource, topic_value
+from barnabas.config.definitions import TOPIC, BrokerConfigs, ConfigError, topic_value
 from barnabas.config.value_types import value_text
 from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataImage
 from barnabas.storage.log_config import LogConfig, TimestampType
@@ -25,16 +25,15 @@ LOG_CONFIGS_MAX: Final = 1024
 
 
 def topic_log_config(
-    overrides: Mapping[str, str], brokers: BrokerConfigs, *, is_durable: bool = False
+    overrides: Mapping[str, str], brokers: BrokerConfigs, *, counts_writes: bool = False
 ) -> LogConfig:
     """Return the LogConfig of a topic: its overrides, else the broker's, else the defaults.
 
     Args:
-        is_durable: the data outlives the broker, so a retention that nobody set spares what was just written.
+        counts_writes: see `LogConfig.retention_counts_writes`.
     """
     brokers = usable_configs(brokers)[0]
-    is_default = topic_value("retention.ms", overrides, brokers)[1] is ConfigSource.DEFAULT_CONFIG
-    values: dict[str, Any] = {"retention_counts_writes": is_durable and is_default}
+    values: dict[str, Any] = {"retention_counts_writes": counts_writes}
     for item in fields(LogConfig):
         if item.name in values:
             continue
@@ -71,11 +70,11 @@ def warn_of_invalid(
 class LogConfigs:
     """Caches one LogConfig per distinct set of topic overrides, until the broker configs change."""
 
-    __slots__ = ("_brokers", "_cached_for", "_is_durable", "_known")
+    __slots__ = ("_brokers", "_cached_for", "_counts_writes", "_known")
 
-    def __init__(self, brokers: Callable[[], BrokerConfigs], *, is_durable: bool = True) -> None:
+    def __init__(self, brokers: Callable[[], BrokerConfigs], *, counts_writes: bool = True) -> None:
         self._brokers = brokers
-        self._is_durable = is_durable
+        self._counts_writes = counts_writes
         self._known: dict[frozenset[tuple[str, str]], LogConfig] = {}
         self._cached_for: tuple[dict[str, str], dict[str, str]] = ({}, {})
 
@@ -91,5 +90,5 @@ class LogConfigs:
         if known is None:
             if len(self._known) >= LOG_CONFIGS_MAX:
                 self._known.clear()
-            known = self._known[key] = topic_log_config(overrides, brokers, is_durable=self._is_durable)
+            known = self._known[key] = topic_log_config(overrides, brokers, counts_writes=self._counts_writes)
         return known

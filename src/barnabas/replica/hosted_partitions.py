@@ -251,8 +251,8 @@ class HostedPartitions:
             return True
         return name in self._unopened or (partition is not None and partition.state is PartitionState.OFFLINE)
 
-    def may_have_records_from(self, topic: str, partition: int, offset: int) -> bool:
-        """Return whether a fetch from an offset finds records in this broker's replica, or nobody can tell.
+    def has_records_from(self, topic: str, partition: int, offset: int) -> bool:
+        """Return whether a fetch from an offset finds records in this broker's replica, or that is not open.
 
         A fetch from below the log start offset finds none, because it is out of range.
         """
@@ -260,6 +260,13 @@ class HostedPartitions:
         if hosted is None:
             return self._is_assigned(TopicPartition(topic, partition))
         return hosted.log.log_start_offset <= offset < hosted.log.log_end_offset
+
+    def may_be_within_log(self, topic: str, partition: int, offset: int) -> bool:
+        """Return whether a fetch from an offset is in range. Only the leader can tell that it is not."""
+        hosted = self.by_name.get((topic, partition))
+        if hosted is None or not hosted.is_leader:
+            return self._image.partition(topic, partition) is not None
+        return hosted.log.log_start_offset <= offset <= hosted.log.log_end_offset
 
     def missing_error(self, topic: str, partition: int) -> ErrorCode:
         """Return the error for a partition that is not in `by_name` (F10)."""

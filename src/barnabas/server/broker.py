@@ -349,7 +349,7 @@ class Broker:
 
     @cached_property
     def _log_configs(self) -> LogConfigs:
-        return LogConfigs(self._controller.broker_configs, is_durable=not self._settings.is_temporary)
+        return LogConfigs(self._controller.broker_configs, counts_writes=not self._settings.expires_as_kafka)
 
     def _recover(self, formatted: LogDirs, progress: Callable[[RecoveryProgress], None] | None) -> None:
         """Open the logs, and recover those that were not closed cleanly."""

@@ -4,8 +4,9 @@ A standalone broker has no other clock to compare with. So a file says what the 
 last ran. The file is not updated while a step is held back, so a restart does not make a wrong clock trusted.
 """
 
+import errno
 import logging
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -92,7 +93,19 @@ class DowntimeWatch:
             return
         self._stored = reading
         content = f"{reading.trusted_ms} {reading.seen_ms}\n".encode()
-        run(partial(write_file_durably, self._disk, self._path, content), self._written)
+        run(partial(self._write, content), self._written)
+
+    def _write(self, content: bytes) -> None:
+        try:
+            write_file_durably(self._disk, self._path, content)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            # This needs no new block. Without it, each startup on a full disk would begin a new hold.
+            with closing(self._disk.open(self._path, create=True)) as file:
+                file.write_at(0, [content])
+                file.truncate(len(content))
+                file.sync()
 
     def _written(self, error: OSError | None) -> None:
         if error is not None:

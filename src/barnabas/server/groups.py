@@ -100,7 +100,7 @@ def group_config(settings: Settings) -> GroupConfig:
         offset_metadata_max_bytes=settings.integer("offset.metadata.max.bytes"),
         offsets_retention_minutes=settings.integer("offsets.retention.minutes"),
         offsets_retention_check_interval_ms=settings.integer("offsets.retention.check.interval.ms"),
-        keeps_unread_offsets=not (settings.is_temporary or settings.is_set("offsets.retention.minutes")),
+        keeps_usable_offsets=not settings.expires_as_kafka,
         share=share_group_config(settings, {}),
         streams=streams_group_config(settings, {}),
     )

@@ -94,9 +94,10 @@ class Standalone:
         if not plan.is_new:
             self._load_controller(node, logs)
             directories.check(plan, self.controller.image)
+            self._watch_downtime()  # first, because a clock that is ahead would expire everything
             self._make_room()
         directories.prepare(plan)
-        if not settings.is_temporary:
+        if plan.is_new:
             self._watch_downtime()
         self._start_controller(logs)
         self._begin_new_history(plan.log_dirs)
@@ -138,6 +139,8 @@ class Standalone:
             self.controller.load(bootstrap)
 
     def _watch_downtime(self) -> None:
+        if self._settings.is_temporary:
+            return
         downtime = DowntimeWatch(
             self.metadata_dir, disk=self._disk, clock=self._clock, run_blocking=self._run_housekeeping
         )

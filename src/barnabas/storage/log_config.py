@@ -9,6 +9,7 @@ from enum import Enum
 from barnabas.base.limits import RECORD_BYTES_MAX
 
 INT64_MAX = 2**63 - 1
+DEFAULT_RETENTION_MS = 604_800_000
 
 
 class TimestampType(Enum):
@@ -30,7 +31,8 @@ class LogConfig:
             timestamp from the broker's clock (KIP-937).
         flush_messages: forces a flush after this many records; the default leaves it to the kernel.
         local_retention_ms, local_retention_bytes: for tiered topics; -2 uses retention_*.
-        retention_counts_writes: no Kafka config. A segment also stays for retention_ms after its last write.
+        retention_counts_writes: no Kafka config. A segment also stays after its last write, for retention_ms
+            or DEFAULT_RETENTION_MS, whichever is shorter.
     """
 
     cleanup_policy: frozenset[str] = frozenset({"delete"})
@@ -62,7 +64,7 @@ class LogConfig:
     remote_storage_enable: bool = False
     retention_bytes: int = -1
     retention_counts_writes: bool = False
-    retention_ms: int = 604_800_000
+    retention_ms: int = DEFAULT_RETENTION_MS
     segment_bytes: int = 1_073_741_824
     segment_index_bytes: int = 10_485_760
     segment_jitter_ms: int = 0

@@ -2,8 +2,8 @@
 
 Only whole segments below the high watermark are deleted, oldest first. A segment's age is that of its largest
 timestamp, or else of its file's mtime. A future timestamp keeps a segment, as in Kafka, and is logged at each
-check; `log.retention.future.timestamps=mtime` uses the mtime instead. Under the default retention the mtime
-must be old too, so that a copy or a backfill of old records is not deleted as it arrives.
+check; `log.retention.future.timestamps=mtime` uses the mtime instead. On a durable broker the mtime must be
+old too, so that a copy or a backfill of old records is not deleted as it arrives.
 
 A check runs in steps that each visit a bounded number of logs and segments. After startup, the timestamps of
 sealed segments are read on a worker thread (`segment_age.py`).
@@ -20,7 +20,7 @@ from itertools import islice
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
 from barnabas.storage.log import Log
-from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_config import DEFAULT_RETENTION_MS, LogConfig
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segment_age import MaxTimestamp, read_max_timestamp
 from barnabas.storage.topic_partition import TopicPartition
@@ -46,19 +46,15 @@ class RetentionRules:
         now_ms: wall time.
         trusts_future: a future timestamp keeps its segment.
         timeline: knows the steps of the wall clock that an age leaves out.
-        needs_space: the disk is full, so an age includes a long downtime at once.
     """
 
     now_ms: int
     trusts_future: bool = True
     timeline: Timeline | None = None
-    needs_space: bool = False
 
     @classmethod
-    def at_present(cls, clock: Timeline, *, trusts_future: bool, needs_space: bool = False) -> RetentionRules:
-        return cls(
-            now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=clock, needs_space=needs_space
-        )
+    def at_present(cls, clock: Timeline, *, trusts_future: bool) -> RetentionRules:
+        return cls(now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=clock)
 
     def at(self, now_ms: int) -> RetentionRules:
         """Return the rules that will apply at a later wall time."""
@@ -67,16 +63,17 @@ class RetentionRules:
     def age_ms(self, timestamp_ms: int) -> int:
         if self.timeline is None:
             return self.now_ms - timestamp_ms
-        return self.timeline.expiry_ms(timestamp_ms, counts_downtime=self.needs_space) - timestamp_ms
+        return self.timeline.expiry_ms(timestamp_ms) - timestamp_ms
 
     def spares_write(self, config: LogConfig, modified_ms: int) -> bool:
-        """Whether a segment with expired timestamps stays, because it was written within the retention.
+        """Whether a segment with expired timestamps stays, because it was written lately.
 
         An mtime far in the future is from a wrong clock. It would block the deletion of all later segments.
         The wall clock tells that, because during a hold a write of the last run has a negative age.
         """
         distance_ms = max(self.age_ms(modified_ms), modified_ms - self.now_ms)
-        return config.retention_counts_writes and distance_ms <= config.retention_ms
+        spared_ms = min(config.retention_ms, DEFAULT_RETENTION_MS)
+        return config.retention_counts_writes and distance_ms <= spared_ms
 
 
 def delete_expired(
@@ -267,9 +264,7 @@ class Retention:
             high_watermark = self._high_watermark(key)
             if high_watermark is None or known.cleaning is not None:
                 return  # the cleaner queues the log again when it is done
-            rules = RetentionRules.at_present(
-                self._clock, trusts_future=self.trusts_future, needs_space=known.directory.is_full
-            )
+            rules = RetentionRules.at_present(self._clock, trusts_future=self.trusts_future)
             try:
                 if segments := of_unknown_age(known, high_watermark, rules, ages_per_read):
                     if not (yield from self._read_ages(key, known, segments)):

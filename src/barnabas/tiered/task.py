@@ -416,9 +416,7 @@ class PartitionTask:
         if not self._is_copying:
             return
         keep_ms, keep_bytes = self._local_retention()
-        rules = RetentionRules.at_present(
-            self.context.clock, trusts_future=False, needs_space=log.directory.is_full
-        )
+        rules = RetentionRules.at_present(self.context.clock, trusts_future=False)
         # A new follower replicates from the last snapshot on, so those offsets have to be local.
         restorable = last.end_offset if (last := history.last_with_snapshot()) else 0
         yield from self.context.write_epochs_of(log)

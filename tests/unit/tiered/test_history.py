@@ -35,12 +35,12 @@ def test_a_remote_segment_expires_if_the_rest_of_both_tiers_still_reaches_retent
 
 
 @pytest.mark.parametrize(
-    ("is_default", "now_ms", "start"), [(True, 1100, 0), (True, 1101, 30), (False, 1100, 30), (True, 899, 30)]
+    ("is_durable", "now_ms", "start"), [(True, 1100, 0), (True, 1101, 30), (False, 1100, 30), (True, 899, 30)]
 )
-def test_under_the_default_retention_a_remote_segment_stays_after_its_last_write(is_default, now_ms, start):
+def test_on_a_durable_broker_a_remote_segment_stays_after_its_last_write(is_durable, now_ms, start):
     backfilled = tuple(segment._replace(max_timestamp=5, modified_ms=1000) for segment in SEGMENTS)
     history = History(Manifest(segments=backfilled), [EpochEntry(0, 0)], 40)
-    config = LogConfig(retention_ms=100, retention_counts_writes=is_default)
+    config = LogConfig(retention_ms=100, retention_counts_writes=is_durable)
     assert history.retained_from(0, 0, config, RetentionRules(now_ms=now_ms)) == start
 
 

@@ -113,9 +113,11 @@ class GroupCoordinator:
     def _is_worth_keeping(self, topic: str, partition: int, offset: int) -> bool:
         limit = self.runtime.state_limit
         # Only up to half of the limit, so that abandoned groups never cause the refusal of a new one.
-        return limit.used_bytes < limit.bytes_max // 2 and self._partitions.may_have_records_from(
-            topic, partition, offset
-        )
+        # The offsets that no record is known to follow make room first.
+        if self._partitions.has_records_from(topic, partition, offset):
+            return limit.used_bytes < limit.bytes_max // 2
+        has_room = limit.used_bytes < limit.bytes_max // 3
+        return has_room and self._partitions.may_be_within_log(topic, partition, offset)
 
     # Coordinator lookup
 

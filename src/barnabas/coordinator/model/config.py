@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from barnabas.config.share_group import ShareGroupConfig
 from barnabas.config.streams_group import StreamsGroupConfig
 
+DEFAULT_OFFSETS_RETENTION_MINUTES = 10080
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupConfig:
@@ -15,7 +17,8 @@ class GroupConfig:
     Times are in milliseconds, except offsets_retention_minutes.
 
     Attributes:
-        keeps_unread_offsets: no Kafka config. An offset does not expire while its log has records after it.
+        keeps_usable_offsets: no Kafka config. An offset within its log outlasts a retention that is not
+            below the default.
     """
 
     group_initial_rebalance_delay_ms: int = 3000
@@ -30,8 +33,8 @@ class GroupConfig:
     group_consumer_migration_policy: str = "bidirectional"
     group_consumer_regex_refresh_interval_ms: int = 600000
     offset_metadata_max_bytes: int = 4096
-    offsets_retention_minutes: int = 10080
+    offsets_retention_minutes: int = DEFAULT_OFFSETS_RETENTION_MINUTES
     offsets_retention_check_interval_ms: int = 600000
-    keeps_unread_offsets: bool = False
+    keeps_usable_offsets: bool = False
     share: ShareGroupConfig = field(default_factory=ShareGroupConfig)
     streams: StreamsGroupConfig = field(default_factory=StreamsGroupConfig)

@@ -76,8 +76,8 @@ class GroupContext:
         config_of: returns a group's effective settings (KIP-848).
         admit_member: `MemberMemory.admit`.
         state_refusal: `StateLimit.refusal`.
-        is_worth_keeping: takes a topic, a partition and a committed offset. Returns whether this broker can
-            serve records from that offset, and has room for offsets that are past their retention.
+        is_worth_keeping: takes a topic, a partition and a committed offset. Returns whether a consumer may
+            be able to resume there, and there is room for such an offset past its retention.
         assignor_runs: the assignors running on worker threads and their results, for all shards.
         streams_report_bytes: each shard's part of `STREAMS_REPORTS_BYTES_MAX`.
         metadata_offset: of the last record in the image; stored with regex resolutions.

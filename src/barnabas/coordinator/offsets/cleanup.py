@@ -3,7 +3,8 @@
 Offsets of subscribed topics do not expire. Retention counts from the commit or, in a classic group whose
 members all left, from then (KIP-211). An empty group without offsets is deleted too, except a share group.
 A restore restarts the retention, because nobody could commit to the backup. Nothing expires during a hold.
-Under the default retention an offset stays while records follow it, or its group would later skip them.
+Unless the retention is below the default, an offset stays while it is within its log. Its group would
+otherwise skip the records that follow it.
 
 Each shard scans its groups every `offsets.retention.check.interval.ms`. The scans are staggered and write in
 small chunks, so that they do not stall a broker with many groups.
@@ -19,6 +20,7 @@ from typing import Final
 from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
 from barnabas.controller.history import restored_ms
+from barnabas.coordinator.model.config import DEFAULT_OFFSETS_RETENTION_MINUTES
 from barnabas.coordinator.model.group import Group, GroupType
 from barnabas.coordinator.offsets.committed import CommittedOffset
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets, offset_tombstone
@@ -117,12 +119,19 @@ def _expired_tombstones(
             if _is_expired(offset, group, now_ms, retention_ms, restore_ms)
             and (topic, partition) not in pending
             and not (
-                config.keeps_unread_offsets
-                and offset.expire_timestamp_ms < 0
+                config.keeps_usable_offsets
+                and _retention_ms(offset, retention_ms) >= DEFAULT_OFFSETS_RETENTION_MINUTES * _MS_PER_MINUTE
                 and offsets.context.is_worth_keeping(topic, partition, offset.committed_offset)
             )
         ]
     return expired, total
+
+
+def _retention_ms(offset: CommittedOffset, configured_ms: int) -> int:
+    """Return the retention that an offset's commit asked for, or else the broker's."""
+    if offset.expire_timestamp_ms < 0:
+        return configured_ms
+    return offset.expire_timestamp_ms - offset.commit_timestamp_ms
 
 
 def _is_expired(

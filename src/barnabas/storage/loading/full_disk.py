@@ -40,7 +40,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
     _log.warning("%s is full; applying retention before startup", root)
     _remove_all(disk, root, DELETE_SUFFIX)
     evidence = DirectoryEvidence.read(directory, logs_move=opening.logs_move)
-    rules = RetentionRules(now_ms=opening.clock.wall_ms(), trusts_future=trusts_future_timestamps)
+    rules = RetentionRules.at_present(opening.clock, trusts_future=trusts_future_timestamps)
     for key in partitions_in(disk, root):
         path, topic_id = f"{root}/{key}", opening.topic_id_for(key.topic)
         if topic_id in (None, NULL_UUID) or not disk.is_dir(path):
