@@ -55,6 +55,7 @@ WITHOUT_EFFECT = """
     transaction.remove.expired.transaction.cleanup.interval.ms transaction.state.log.min.isr
     transaction.state.log.num.partitions transaction.state.log.replication.factor
     transaction.state.log.segment.bytes transactional.id.expiration.ms unsafe.accept.data.loss
+    unsafe.drop.protections
 """
 """These cannot change the result of a Produce, Fetch or OffsetCommit in steady state."""
 

@@ -1,8 +1,10 @@
-"""A startup that lacks a setting which protected the directory stops before it deletes or serves."""
+"""A startup that protects less than the last run stops before it deletes or serves."""
 
 import errno
+import os
 import shlex
 import sys
+import time
 from unittest.mock import patch
 
 import pytest
@@ -13,6 +15,7 @@ from barnabas.config.settings import SettingsError, load_settings
 from barnabas.protocol import messages as m
 from barnabas.server.broker import Broker, StartError
 from barnabas.storage.broker_files import PROTECTIONS_FILE
+from harness.batches import build_batch
 from harness.certificates import Certificates
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
@@ -25,6 +28,8 @@ SCRAM = "sasl.enabled.mechanisms=SCRAM-SHA-256"
 SASL = f"listeners=SASL_PLAINTEXT://127.0.0.1:0\n{SCRAM}"
 MAPPED = f"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT\n{SCRAM}"
 OPEN = "listeners=PLAINTEXT://127.0.0.1:0"
+DROP = "unsafe.drop.protections="
+FOR_EVER = "log.retention.hours=-1"
 
 
 def run(directory, properties="", options="--listen 127.0.0.1:0"):
@@ -57,7 +62,7 @@ def refusal(directory, *arguments):
         ("log.cleanup.policy=", "log.cleanup.policy="),
         ("offsets.retention.minutes=100000", "offsets.retention.minutes=100000"),
         ("log.cleaner.min.compaction.lag.ms=1000", "log.cleaner.min.compaction.lag.ms=1000"),
-        (f"{OPEN}\n{MAPPED}", "listener.security.protocol.map, listeners"),
+        (f"{OPEN}\n{MAPPED}", "listener.security.protocol.map"),
         (f"{SASL}\n{AUTHORIZER}\nlog.retention.ms=-1", f"log.retention.ms=-1, {AUTHORIZER}, listeners"),
     ],
 )
@@ -83,11 +88,11 @@ def test_startup_stops_without_a_protection_and_its_advice_works_once_for_all(tm
         (f"{OPEN}\n{MAPPED}", SASL),
         ("log.retention.hours=168\nlog.cleanup.policy=compact,delete", ""),
         ("log.retention.hours=-1\nlog.retention.ms=1000", ""),
-        (AUTHORIZER, "authorizer.class.name="),
+        ("log.retention.ms=-1\nlog.cleanup.policy=compact", "log.retention.ms=-1"),
         ("", f"{SASL}\n{AUTHORIZER}"),
     ],
 )
-def test_a_named_value_or_the_loss_of_no_protection_passes(tmp_path, before, after):
+def test_a_new_value_or_the_loss_of_no_protection_passes(tmp_path, before, after):
     run(tmp_path, before)
     run(tmp_path, after)
 
@@ -115,9 +120,9 @@ def test_the_acls_of_a_directory_without_the_file_count_as_an_authorizer(tmp_pat
     with ThreadedBroker(tmp_path, AUTHORIZER, ANONYMOUS) as broker:
         assert not broker.ask(m.CreateAclsRequest(creations=[acl]), 2).results[0].error_code
     (tmp_path / PROTECTIONS_FILE).unlink()
-    with pytest.raises(StartError, match=r"has ACLs, but .* --override authorizer\.class\.name=$"):
-        ThreadedBroker(tmp_path)
-    ThreadedBroker(tmp_path, "authorizer.class.name=").stop()
+    with pytest.raises(StartError, match=r"has ACLs, but .* --drop-protection authorizer$"):
+        ThreadedBroker(tmp_path, "authorizer.class.name=")
+    ThreadedBroker(tmp_path, f"{DROP}authorizer").stop()
     ThreadedBroker(tmp_path).stop()
 
 
@@ -129,13 +134,97 @@ def test_any_of_several_directories_remembers(tmp_path):
         ThreadedBroker(both)
 
 
-def test_a_corrupt_value_still_protects_and_blocks_no_startup_with_the_setting(tmp_path):
-    ThreadedBroker(tmp_path, "log.retention.hours=-1").stop()
-    (tmp_path / PROTECTIONS_FILE).write_bytes(b"\xff\0=\nlog.retention.hours=-q\n")
-    with pytest.raises(StartError, match=r"log\.retention\.hours"):
+def test_an_empty_variable_or_an_uncovered_line_is_no_decision(tmp_path, monkeypatch):
+    stock = f"log.retention.hours=168\n{OPEN}\n{SCRAM}"
+    for name, text, accident, lost in (
+        ("KAFKA_AUTHORIZER_CLASS_NAME", CLASS, "", "authorizer"),
+        ("KAFKA_LOG_RETENTION_MS", "-1", None, "retention"),
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0", None, "login"),
+    ):
+        monkeypatch.setenv(name, text)
+        run(tmp_path, stock, "")
+        monkeypatch.delenv(name) if accident is None else monkeypatch.setenv(name, accident)
+        assert refusal(tmp_path, stock, "").endswith(f"start once with: --drop-protection {lost}")
+        refusal(tmp_path, stock, "--drop-protection offsets")
+        run(tmp_path, stock, f"--drop-protection {lost}")
+
+
+def test_an_option_that_was_left_in_place_drops_nothing_later(tmp_path):
+    left = "--listen 127.0.0.1:0 --drop-protection retention"
+    run(tmp_path, FOR_EVER, left)
+    assert "the last run had it too" in refusal(tmp_path, "", left)
+    run(tmp_path, FOR_EVER)
+    run(tmp_path, "", left)
+    run(tmp_path, "", left)
+
+
+def test_one_wrong_byte_stops_only_a_startup_with_other_settings(tmp_path):
+    ThreadedBroker(tmp_path, FOR_EVER).stop()
+    file = tmp_path / PROTECTIONS_FILE
+    content = file.read_bytes()
+    file.write_bytes(corrupt := content.replace(b"hours", b"hourr", 1))
+    with pytest.raises(StartError, match="it is corrupt"):
         ThreadedBroker(tmp_path)
-    ThreadedBroker(tmp_path, "log.retention.hours=-1").stop()
-    assert (tmp_path / PROTECTIONS_FILE).read_text() == "log.retention.hours=-1\n"
+    assert file.read_bytes() == corrupt
+    ThreadedBroker(tmp_path, FOR_EVER).stop()
+    assert file.read_bytes() == content
+
+
+def make_old_records(directory, written_days_ago=60):
+    """Leave a record in topic t of a directory without the file, as Apache Kafka or 0.14.0 would."""
+    with ThreadedBroker(directory, FOR_EVER) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", 1)
+        wire.append("t", build_batch([b"old"], timestamp=int(1000 * (time.time() - 60 * 86_400))))
+    for segment in directory.glob("t-0/*.log"):
+        os.utime(segment, (written_s := time.time() - written_days_ago * 86_400, written_s))
+    (directory / PROTECTIONS_FILE).unlink()
+
+
+def test_old_segments_show_a_longer_retention(tmp_path):
+    make_old_records(tmp_path)
+    for settings in ((), ("log.retention.hours=168",), ("log.retention.hours=720",)):
+        with pytest.raises(StartError, match=r"t-0 has records that .* --drop-protection retention$"):
+            ThreadedBroker(tmp_path, *settings)
+    with pytest.raises(StartError, match=r"beyond retention\.bytes=0"):
+        ThreadedBroker(tmp_path, FOR_EVER, "log.retention.bytes=0")
+    for settings in ("log.retention.hours=2000", "log.cleanup.policy=compact", f"{DROP}retention"):
+        (tmp_path / PROTECTIONS_FILE).unlink(missing_ok=True)
+        ThreadedBroker(tmp_path, settings).stop()
+
+
+def test_records_that_were_copied_in_or_that_expired_during_a_downtime_show_nothing(tmp_path):
+    make_old_records(tmp_path / "copied", written_days_ago=3)
+    ThreadedBroker(tmp_path / "copied").stop()
+    make_old_records(tmp_path / "down")
+    for file in (tmp_path / "down").iterdir():
+        os.utime(file, (stopped_s := time.time() - 55 * 86_400, stopped_s))
+    ThreadedBroker(tmp_path / "down").stop()
+
+
+def test_the_registration_shows_a_login(tmp_path):
+    run(tmp_path, SASL)
+    (tmp_path / "data" / PROTECTIONS_FILE).unlink()
+    assert "last ran with SASL on SASL_PLAINTEXT" in refusal(tmp_path, OPEN)
+    run(tmp_path, SASL)
+
+
+def test_after_the_advice_for_a_zeroed_file_the_data_still_protects_itself(tmp_path):
+    make_old_records(tmp_path)
+    (tmp_path / PROTECTIONS_FILE).write_bytes(bytes(100))
+    with pytest.raises(StartError, match=r"corrupt.* --drop-protection unreadable$"):
+        ThreadedBroker(tmp_path, FOR_EVER)
+    with pytest.raises(StartError, match=r"t-0 has records .* --drop-protection retention,unreadable$"):
+        ThreadedBroker(tmp_path, f"{DROP}unreadable")
+    ThreadedBroker(tmp_path, FOR_EVER, f"{DROP}unreadable").stop()
+    ThreadedBroker(tmp_path, FOR_EVER).stop()
+
+
+def test_a_file_of_0_15_opens_and_protects(tmp_path):
+    ThreadedBroker(tmp_path, FOR_EVER).stop()
+    (tmp_path / PROTECTIONS_FILE).write_text(f"{FOR_EVER}\n")
+    with pytest.raises(StartError, match=f"last ran with {FOR_EVER}"):
+        ThreadedBroker(tmp_path)
+    ThreadedBroker(tmp_path, FOR_EVER).stop()
 
 
 def test_a_file_that_cannot_be_read_does_not_count_as_no_protection(tmp_path):

@@ -298,6 +298,8 @@ def settings_of(options: ServeOptions, scratch: str | None) -> Settings:
     addresses = zip(_WEB_LISTENERS, (options.metrics, options.console, options.schema_registry), strict=True)
     web = [f"{key}={address}" for key, address in addresses if address is not None]
     unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
+    if options.drop_protections:
+        unsafe.append(f"unsafe.drop.protections={','.join(options.drop_protections)}")
     strict = ["compatibility.strict=true"] if options.strict else []
     release = (
         [] if options.kafka_version is None else [f"compatibility.kafka.version={options.kafka_version}"]

@@ -28,6 +28,7 @@ class ServeOptions:
         strict: sets `compatibility.strict`.
         kafka_version: sets `compatibility.kafka.version`.
         accept_data_loss: sets `unsafe.accept.data.loss`.
+        drop_protections: sets `unsafe.drop.protections`.
     """
 
     data_dir: str | None = None
@@ -46,6 +47,7 @@ class ServeOptions:
     schema_registry: str | None = None
     kafka_version: str | None = None
     no_sync: bool = False
+    drop_protections: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,6 +167,14 @@ SERVE_OPTIONS = (
         metavar=None,
         help="Join the cluster although this broker or the controllers have lost data. Other replicas then "
         "discard the records that this broker lacks. Use it for one startup only.",
+    ),
+    OptionSpec(
+        flag="--drop-protection",
+        field="drop_protections",
+        metavar="NAME[,NAME]",
+        help="Start without a protection of the last run: retention, compaction, offsets, authorizer or "
+        "login, or with a list of them that is unreadable. Use it for one startup only.",
+        repeatable=True,
     ),
 )
 

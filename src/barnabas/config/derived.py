@@ -7,7 +7,8 @@ is kept with a warning, so that the same command line still opens the same data.
 import logging
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -20,6 +21,7 @@ from barnabas.config.listeners import (
     parse_listeners,
     protocol_map,
 )
+from barnabas.config.protections import is_protecting
 from barnabas.config.providers import REFERENCE, resolve
 from barnabas.config.sources import (
     BUILT_IN,
@@ -58,6 +60,24 @@ def resolve_values(values: Values, environ: Mapping[str, str], read_text: ReadTe
         elif re.search(REFERENCE, text):
             _log.warning("%s is taken literally: config.providers does not declare its provider", name)
     return frozenset(provided)
+
+
+def given_texts(
+    sources: Iterable[Values], texts: Mapping[str, str], environ: Mapping[str, str], read_text: ReadText
+) -> dict[str, list[str]]:
+    """Return the values that the sources have for each protecting key, also the overridden ones, in order.
+
+    Args:
+        texts: all settings, which declare the providers.
+    """
+    given: dict[str, list[str]] = {}
+    for source in sources:
+        for name, (text, _) in source.items():
+            if is_protecting(name):
+                given.setdefault(name, []).append(text)
+                with suppress(SettingsError):  # an overridden reference need not resolve
+                    given[name][-1] = resolve(text, texts, environ, read_text)
+    return given
 
 
 def holds_data(name: str, text: str) -> bool:

@@ -1,14 +1,20 @@
-"""Finds secured listeners that a later source of settings has replaced with open ones.
+"""Finds secured listeners that other settings replace with open ones.
 
 A listener is secured if it has TLS or SASL, and open if it admits clients without credentials.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from barnabas.config.definitions import LISTENER_PREFIX
 from barnabas.config.image import IMAGE
-from barnabas.config.listeners import ListenersError, SecurityProtocol, client_protocols, listener_names
+from barnabas.config.listeners import (
+    ListenerAddress,
+    ListenersError,
+    SecurityProtocol,
+    client_protocols,
+    listener_names,
+)
 from barnabas.config.sources import Values, texts_of
 
 _PROTOCOL_MAP: Final = "listener.security.protocol.map"
@@ -19,6 +25,7 @@ class _Listener(NamedTuple):
     port: str
     protocol: SecurityProtocol
     is_open: bool
+    is_loopback: bool
 
     def __str__(self) -> str:
         if self.protocol is SecurityProtocol.SSL:
@@ -47,9 +54,27 @@ def downgrade_warnings(sources: Iterable[Values], effective: Values) -> list[str
     return list(warnings.values())
 
 
-def secured_listener_count(values: Values) -> int:
-    """Return how many client listeners ask for credentials."""
-    return sum(not listener.is_open for listener in _listeners(values))
+def has_login(texts: Mapping[str, str]) -> bool:
+    """Whether a client listener asks for credentials."""
+    return not all(listener.is_open for listener in _listeners_in(texts))
+
+
+def open_listener_names(texts: Mapping[str, str]) -> list[str]:
+    return [listener.name for listener in _listeners_in(texts) if listener.is_open]
+
+
+def opens_listener(now: Mapping[str, str], other: Mapping[str, str]) -> bool:
+    """Whether `other` has a login, and `now` admits clients without one where `other` does not."""
+    before = _listeners_in(other)
+    secured_ports = {old.port for old in before if not old.is_open} - {"0"}
+
+    def was_open(new: _Listener) -> bool:
+        same = [old for old in before if old.is_open and old.name == new.name]
+        if any(new.is_loopback or not old.is_loopback for old in same):
+            return new.port == same[0].port or new.port not in secured_ports
+        return False
+
+    return has_login(other) and any(new.is_open and not was_open(new) for new in _listeners_in(now))
 
 
 def _without_later_sources(given: Values, effective: Values) -> Values:
@@ -71,6 +96,7 @@ def _addresses_key(values: Values) -> str:
 
 
 def _replacements(before: list[_Listener], after: list[_Listener]) -> Iterator[tuple[_Listener, _Listener]]:
+    before, after = ([one._replace(is_loopback=False) for one in found] for found in (before, after))
     added = [new for new in after if new not in before]
     for old in before:
         if old not in after:
@@ -84,16 +110,22 @@ def _client_auth_keys(listener: str) -> tuple[str, str]:
 
 def _listeners(values: Values) -> list[_Listener]:
     texts = texts_of(values)
+    return _listeners_in(texts | {"listeners": texts[_addresses_key(values)]})
+
+
+def _listeners_in(texts: Mapping[str, str]) -> list[_Listener]:
     try:
-        protocols = client_protocols(texts | {"listeners": texts[_addresses_key(values)]})
+        protocols = client_protocols(texts)
     except ListenersError:
         return []  # a value that was replaced need not be valid
     found = []
-    for entry in filter(str.strip, texts[_addresses_key(values)].split(",")):
+    for entry in filter(str.strip, texts.get("listeners", "").split(",")):
         (name,) = listener_names(entry)
         if (protocol := protocols.get(name)) is not None:
             client_auth = next((texts[key] for key in _client_auth_keys(name) if key in texts), "")
             needs_certificate = protocol.has_tls and client_auth.strip().lower() == "required"
-            port = entry.rpartition(":")[2].strip()
-            found.append(_Listener(name, port, protocol, not (protocol.has_sasl or needs_certificate)))
+            host, _, port = entry.partition("://")[2].strip().rpartition(":")
+            is_loopback = ListenerAddress(name=name, host=host.strip("[]"), port=0).is_loopback
+            is_open = not (protocol.has_sasl or needs_certificate)
+            found.append(_Listener(name, port, protocol, is_open, is_loopback))
     return found

@@ -1,7 +1,7 @@
 """Environment variables, read as the apache/kafka, Confluent and Bitnami container images read them.
 
 Applications use the KAFKA_ prefix too, so a variable that names no key is only a warning, unless it was meant
-as a setting that protects data (`protections.py`).
+as a setting that protects data (`ineffective.py`).
 """
 
 import logging
@@ -65,7 +65,7 @@ _SECRET_FILES: Final = {
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
 _USERS: Final = "KAFKA_CLIENT_USERS"
-_PASSWORDS: Final = "KAFKA_CLIENT_PASSWORDS"
+PASSWORDS: Final = "KAFKA_CLIENT_PASSWORDS"
 _BITNAMI: Final = SettingSource("default of the Bitnami image")
 
 
@@ -214,20 +214,27 @@ class Environment:
         if not (self._is_bitnami or self.is_image):
             return {}
         users, passwords = (
-            re.findall(r"[^,; \t\r\n]+", self._take_or_read(name)) for name in (_USERS, _PASSWORDS)
+            re.findall(r"[^,; \t\r\n]+", self._take_or_read(name)) for name in (_USERS, PASSWORDS)
         )
         if passwords and not users:
             users = ["user"]
         if len(users) != len(passwords):
             raise SettingsError(
-                f"{_USERS} has {len(users)} user(s), but {_PASSWORDS} has {len(passwords)} password(s); "
+                f"{_USERS} has {len(users)} user(s), but {PASSWORDS} has {len(passwords)} password(s); "
                 "commas, semicolons and spaces separate them"
             )
         if len(set(users)) < len(users):
             raise SettingsError(f"{_USERS} lists a user twice")
         if not all(text.isprintable() for text in (*users, *passwords)):
-            raise SettingsError(f"{_USERS} and {_PASSWORDS} must be printable text in UTF-8")
+            raise SettingsError(f"{_USERS} and {PASSWORDS} must be printable text in UTF-8")
         return dict(zip(users, passwords, strict=True))
+
+    def unused_users_variable(self) -> str | None:
+        """Return a variable that lists users, if `client_passwords` has not read them."""
+        names = [_USERS]
+        if self._is_bitnami or self.is_image:
+            names += [PASSWORDS, f"{_USERS}_FILE", f"{PASSWORDS}_FILE"]
+        return next((name for name in names if name in self._unused and self._environ[name].strip()), None)
 
     def unknown_values(self) -> Values:
         """Return what the unused variables would set.
@@ -257,7 +264,7 @@ class Environment:
             if variable in _SECRET_FILES:
                 key = _SECRET_FILES[variable]
                 _log.warning("%s is ignored: it sets %s, but no listener uses TLS", variable, key)
-            elif variable in (_USERS, _PASSWORDS):
+            elif variable in (_USERS, PASSWORDS):
                 _log.warning(
                     "%s is ignored: it needs a SASL listener, set up as in Bitnami's image", variable
                 )

@@ -1,12 +1,11 @@
 """The defaults of the container image, which sets BARNABAS_IMAGE. Every other source wins over them.
 
-A compose file for the apache/kafka, Confluent or Bitnami image mounts its settings and its data where that
-image looks for them, so those paths are used too.
+A compose file for the apache/kafka, Confluent or Bitnami image mounts its settings where that image looks for
+them, so those paths are used too. `image_volumes.py` does the same for the data.
 """
 
 import logging
 import os
-import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
@@ -19,11 +18,13 @@ from barnabas.config.listeners import (
     parse_listeners,
     protocol_map,
 )
-from barnabas.config.sources import BUILT_IN, ReadText, SettingSource, Values, texts_of
+from barnabas.config.sources import BUILT_IN, ReadText, SettingSource, Values, may_exist, texts_of
 
 _log = logging.getLogger(__name__)
 
 IMAGE: Final = SettingSource("default of the image")
+
+DATA_DIR: Final = "/var/lib/barnabas"
 
 OWNER_ADVICE: Final = (
     "the image runs as uid 10001, unless you set another. Give it a bind mount with `chown -R 10001 FOLDER` "
@@ -43,89 +44,39 @@ _CONFIG_DIRS: Final = (
     "/etc/kafka/docker",
     "/etc/barnabas",
 )
-_DATA_DIR_OF_MOUNT: Final = {
-    "/var/lib/kafka/data": "/var/lib/kafka/data",
-    "/var/lib/kafka": "/var/lib/kafka/data",
-    "/bitnami/kafka/data": "/bitnami/kafka/data",
-    "/bitnami/kafka": "/bitnami/kafka/data",
-    "/bitnami": "/bitnami/kafka/data",
-    "/tmp/kraft-combined-logs": "/tmp/kraft-combined-logs",
-    "/tmp/kafka-logs": "/tmp/kafka-logs",
-    "/kafka/data": "/kafka/data",
-    "/kafka": "/kafka/data",
-}
-_DATA_MOUNT: Final = (
-    r"/bitnami|(/var/lib|/bitnami|/mnt)?/kafka|(/.*)?/(data|k(afka|raft)[\w-]*[_-](logs|data)[^/]*)"
-)
-"""Where compose files mount a volume for the broker's data."""
-
 _INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 
 
-def settings_files(given: Sequence[str], chosen_dir: str, read_text: ReadText) -> Sequence[str]:
-    """Return the `given` files, or else the mounted server.properties files, the one that wins last."""
-    found = []
+def settings_files(
+    given: Sequence[str], chosen_dir: str, read_text: ReadText
+) -> tuple[Sequence[str], list[str]]:
+    """Return the files to read, the one that wins last, and the mounted files that nobody chose to leave out.
+
+    The files to read are the `given` ones, or else the mounted server.properties files.
+    """
+    found, left_out = [], []
     for folder in reversed(dict.fromkeys(filter(None, (chosen_dir, *_CONFIG_DIRS)))):
         # Kafka 3 has a file for each mode, so a copy of its whole folder holds one that is not in use.
         paths = (f"{folder}/server.properties", f"{folder}/kraft/server.properties")
-        present = [path for path in paths if _may_exist(path, read_text)]
+        present = [path for path in paths if may_exist(path, read_text)]
         found += present[:1]
         read = [os.path.abspath(path) for path in given] or present[:1]
+        is_chosen = bool(given) and any(path in read for path in present)
         for path in present:
             if path in read:
                 _log.info("reading the settings in %s", path)
             else:
                 _log.warning("%s is ignored, with any security settings: %s is read instead", path, read[-1])
-    return given or found
+                left_out += [] if is_chosen else [path]
+    return given or found, left_out
 
 
-def _may_exist(path: str, read_text: ReadText) -> bool:
-    """An unreadable file counts, so that startup fails instead of ignoring its security settings or data."""
-    try:
-        read_text(path)
-    except (OSError, ValueError) as error:
-        return not isinstance(error, FileNotFoundError)
-    return True
-
-
-def data_dir(own: str, read_text: ReadText) -> str:
-    """Return another image's data directory if a volume is mounted there and `own` holds no data.
-
-    Of several volumes, one with data wins, so that adding a volume never hides the data. An empty volume that
-    is read-only is there for something else.
-    """
-    mounts = _mounts(read_text)
-    mounted = {mount: path for mount, path in _DATA_DIR_OF_MOUNT.items() if mount in mounts}
-    for path in (own, *mounted.values()) if mounted else ():
-        if _may_exist(os.path.join(path, "meta.properties"), read_text):
-            return path
-    return next((path for mount, path in mounted.items() if "ro" not in mounts[mount]), own)
-
-
-def _mounts(read_text: ReadText) -> dict[str, list[str]]:
-    """Return the options of each mount point."""
-    try:
-        rows = [line.split(" ") for line in read_text("/proc/self/mounts").splitlines()]
-    except OSError:
-        return {}
-    return {row[1]: "".join(row[3:4]).split(",") for row in rows}
-
-
-def warn_unused_mounts(data_dirs: Sequence[str], read_text: ReadText) -> None:
-    """Warn of the data volumes, init scripts and logging files that only another image would use."""
-    for mount in sorted(_mounts(read_text)):
-        if any(f"{os.path.normpath(path)}/".startswith(f"{mount}/") for path in data_dirs):
-            continue
-        if re.fullmatch(_DATA_MOUNT, mount):
-            _log.warning(
-                "the volume of %s is not used for data, which is in %s; "
-                "to use it, move the data and set log.dirs",
-                mount,
-                data_dirs[0],
-            )
-        elif "log4j" in os.path.basename(mount):
+def warn_unused_mounts(mounts: Sequence[str], read_text: ReadText) -> None:
+    """Warn of the init scripts and logging files that only another image would use."""
+    for mount in mounts:
+        if "log4j" in os.path.basename(mount):
             _log.warning("%s is ignored: set KAFKA_LOG4J_ROOT_LOGLEVEL or KAFKA_LOG4J_LOGGERS", mount)
-    if _may_exist(_INIT_SCRIPTS, read_text):
+    if may_exist(_INIT_SCRIPTS, read_text):
         _log.warning(
             "the scripts in %s are not run; use an init container or KAFKA_CREATE_TOPICS", _INIT_SCRIPTS
         )

@@ -49,7 +49,7 @@ _MECHANISM_SUFFIX: Final = r"\.(plain|scram-sha-\d+|oauthbearer|gssapi)$"
 _NO_RESTRICTION: Final = {
     "ssl.engine.factory.class": r"org\.apache\.kafka\.common\.security\.ssl\.DefaultSslEngineFactory",
 }
-_STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 _CONTROLLER_KEYS: Final = (
     "broker.session.timeout.ms", "auto.leader.rebalance.enable", "leader.imbalance.check.interval.seconds",
     "unclean.leader.election.enable", "unclean.leader.election.interval.ms",
@@ -92,6 +92,8 @@ def unknown_reason(name: str) -> str:
         return "ZooKeeper is not used"
     if name.startswith("confluent."):
         return "specific to Confluent Platform"
+    if name == "cleanup.policy":  # no advice to set it, which could cost every topic its history
+        return f"{_UNKNOWN}; set it on a topic, since {_REPLACED[name]} would apply to all"
     if name in _REPLACED:
         return f"{_UNKNOWN}; set {_REPLACED[name]}"
     near = nearest_key(name)
@@ -143,8 +145,8 @@ class BrokerPolicy:
         """Return whether a static setting is applied, ignored or refused, and why."""
         if name in self._provider_keys or (self._is_controller and name in _CONTROLLER_KEYS):
             return APPLIED
-        if name == "authorizer.class.name" and text.strip() not in ("", _STANDARD_AUTHORIZER):
-            return Status(Effect.REFUSED, f"this class is not supported; use {_STANDARD_AUTHORIZER}")
+        if name == "authorizer.class.name" and text.strip() not in ("", STANDARD_AUTHORIZER):
+            return Status(Effect.REFUSED, f"this class is not supported; use {STANDARD_AUTHORIZER}")
         if name in ("super.users", "allow.everyone.if.no.acl.found") and not self._has_authorizer:
             return Status(Effect.NONE, "authorizer.class.name is not set, so every client is allowed")
         is_shared_module = name.endswith(_JAAS_KEY) and not re.search(

@@ -1,156 +1,166 @@
-"""The settings that keep records longer, or keep clients out, compared with the defaults.
+"""Compares two configurations by what would happen to the data: which one keeps more, or lets fewer in.
 
-Starting without such a setting deletes or exposes data, and nobody has asked for that. So startup stops if
-one that the directories last ran with is absent, or if a mistaken name was meant as one. Both cases ask the
-same question: would the setting protect more than what is in force?
+Every guard of startup asks that one question, about the last run, a mistaken name or a file that is left
+out. Values are compared as they take effect, for each topic, and never by whether a setting is named.
 """
 
 import math
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from barnabas.config.definitions import BROKER_SYNONYMS, BrokerConfigs, ConfigError, broker_definition
-from barnabas.config.downgrades import secured_listener_count
-from barnabas.config.sources import BUILT_IN, Values, texts_of
-from barnabas.config.value_types import ConfigValue, value_text
+from barnabas.config.definitions import BROKER_SYNONYMS, BrokerConfigs, topic_value
+from barnabas.config.downgrades import opens_listener
 
 AUTHORIZER: Final = "authorizer.class.name"
+ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
+DROP_KEY: Final = "unsafe.drop.protections"
+LOGIN_KEYS: Final = (
+    r"(advertised\.)?listeners|listener\.security\.protocol\.map|controller\.listener\.names"
+    r"|(listener\.name\..+\.)?ssl\.client\.auth"
+)
 
-_NOTHING_SET: Final[Values] = {"listeners": ("", BUILT_IN)}
+TopicConfigs = Collection[Mapping[str, str]]
+"""The overrides of each kind of topic."""
+
+ANY_TOPIC: Final[TopicConfigs] = ({}, {"cleanup.policy": "delete"})
+"""Stands in for the topics while the metadata is not read yet."""
 
 
-class _Protection(NamedTuple):
+class Protection(NamedTuple):
     """Settings that protect together.
 
     Attributes:
-        keys: a pattern for their names.
-        strength: higher protects more. It may raise ConfigError.
-        loss: what happens without them.
-        guards_access: they keep clients out, which matters on a temporary broker too.
+        name: what `--drop-protection` takes. Several rows may share it.
+        keys: a pattern for the settings' names.
+        is_weaker: whether the first configs protect a topic with these overrides less than the second.
+        loss: what happens without the protection.
+        guards_access: it keeps clients out, which matters on a temporary broker too.
     """
 
+    name: str
     keys: str
-    strength: Callable[[Values], float]
+    is_weaker: Callable[[BrokerConfigs, BrokerConfigs, Mapping[str, str]], bool]
     loss: str
     guards_access: bool = False
 
-    def among(self, texts: Mapping[str, str]) -> dict[str, str]:
-        return {name: text for name, text in texts.items() if re.fullmatch(self.keys, name)}
 
-    def is_raised_by(self, added: Mapping[str, str], values: Values) -> bool:
-        changed = values | {name: (text, BUILT_IN) for name, text in added.items()}
-        return self.strength(changed) > self.strength(values)
+def _has_policy(policy: str, configs: BrokerConfigs, topic: Mapping[str, str]) -> bool:
+    policies = topic_value("cleanup.policy", topic, configs)[0]
+    return isinstance(policies, tuple) and policy in policies
 
 
-def _value(values: Values, name: str) -> ConfigValue:
-    return BrokerConfigs(broker={}, cluster={}, static=texts_of(values)).value(name)[0]
+def _limit(value: object) -> float:
+    assert isinstance(value, int)
+    return math.inf if value < 0 else value
 
 
-def _synonyms(name: str) -> list[str]:
-    """Return the names of one setting in all its units, the strongest first."""
-    lists = ([synonym for synonym, _ in synonyms] for synonyms in BROKER_SYNONYMS.values())
-    return next((names for names in lists if name in names), [name])
+def _retains_less(now: BrokerConfigs, other: BrokerConfigs, topic: Mapping[str, str]) -> bool:
+    def retained(configs: BrokerConfigs, name: str) -> float:
+        deletes = _has_policy("delete", configs, topic)
+        return _limit(topic_value(name, topic, configs)[0]) if deletes else math.inf
+
+    return any(retained(now, name) < retained(other, name) for name in ("retention.ms", "retention.bytes"))
 
 
-def _limit(name: str, loss: str) -> _Protection:
-    """Describe a limit that is safer the higher it is, and none if negative."""
-
-    def strength(values: Values) -> float:
-        value = _value(values, name)
-        assert isinstance(value, int)
-        return math.inf if value < 0 else value
-
-    return _Protection("|".join(map(re.escape, _synonyms(name))), strength, loss)
+def _begins_to_compact(now: BrokerConfigs, other: BrokerConfigs, topic: Mapping[str, str]) -> bool:
+    return _has_policy("compact", now, topic) and not _has_policy("compact", other, topic)
 
 
-def _deletes_nothing(values: Values) -> bool:
-    policy = _value(values, "log.cleanup.policy")
-    return isinstance(policy, tuple) and "delete" not in policy
+def _lower_limit(name: str, key: str, loss: str) -> Protection:
+    return Protection(
+        name,
+        re.escape(key),
+        lambda now, other, _: _limit(now.value(key)[0]) < _limit(other.value(key)[0]),
+        loss,
+    )
 
 
+def _has_authorizer(configs: BrokerConfigs) -> bool:
+    return bool(configs.value(AUTHORIZER)[0])
+
+
+def _denies_by_default(configs: BrokerConfigs) -> bool:
+    return str(configs.value(ALLOW_EVERYONE)[0]).lower() != "true"
+
+
+def _allows_everyone(now: BrokerConfigs, other: BrokerConfigs, _: Mapping[str, str]) -> bool:
+    have_authorizers = _has_authorizer(now) and _has_authorizer(other)
+    return have_authorizers and _denies_by_default(other) and not _denies_by_default(now)
+
+
+def _drops_login(now: BrokerConfigs, other: BrokerConfigs, _: Mapping[str, str]) -> bool:
+    def texts(configs: BrokerConfigs) -> dict[str, str]:
+        dynamic = {**configs.cluster, **configs.broker}
+        return {**configs.static, **{key: dynamic[key] for key in dynamic if key.endswith(".client.auth")}}
+
+    return opens_listener(texts(now), texts(other))
+
+
+RETENTION: Final = Protection(
+    "retention",
+    r"log\.retention\.(ms|minutes|hours|bytes)|log\.cleanup\.policy",
+    _retains_less,
+    "older records would be deleted",
+)
+ACLS: Final = Protection(
+    "authorizer",
+    re.escape(AUTHORIZER),
+    lambda now, other, _: _has_authorizer(other) and not _has_authorizer(now),
+    "no ACL would be enforced",
+    guards_access=True,
+)
+LOGIN: Final = Protection(
+    "login", LOGIN_KEYS, _drops_login, "clients would get in without a login", guards_access=True
+)
 _PROTECTIONS: Final = (
-    _limit("log.retention.ms", "older records would be deleted"),
-    _limit("log.retention.bytes", "older records would be deleted"),
-    _Protection(r"log\.cleanup\.policy", _deletes_nothing, "older records would be deleted"),
-    _limit("log.cleaner.min.compaction.lag.ms", "compaction would remove records sooner"),
-    _limit("log.cleaner.delete.retention.ms", "compaction would remove tombstones sooner"),
-    _limit("offsets.retention.minutes", "committed offsets would expire sooner"),
-    _Protection(
-        re.escape(AUTHORIZER),
-        lambda values: bool(_value(values, AUTHORIZER)),
-        "no ACL would be enforced",
+    RETENTION,
+    Protection(
+        "compaction",
+        r"log\.cleanup\.policy",
+        _begins_to_compact,
+        "compaction would remove all but the last record of each key",
+    ),
+    _lower_limit("compaction", "log.cleaner.min.compaction.lag.ms", "compaction would remove records sooner"),
+    _lower_limit(
+        "compaction", "log.cleaner.delete.retention.ms", "compaction would remove tombstones sooner"
+    ),
+    _lower_limit("offsets", "offsets.retention.minutes", "committed offsets would expire sooner"),
+    ACLS,
+    Protection(
+        "authorizer",
+        re.escape(ALLOW_EVERYONE),
+        _allows_everyone,
+        "everyone could use what has no ACL",
         guards_access=True,
     ),
-    _Protection(
-        r"listeners|listener\.security\.protocol\.map|(listener\.name\..+\.)?ssl\.client\.auth",
-        secured_listener_count,
-        "clients would get in without a login",
-        guards_access=True,
-    ),
+    LOGIN,
 )
 
 
-def protecting_settings(values: Values, named: Collection[str]) -> dict[str, str]:
-    """Return the named settings that protect more than the defaults, for the directories to remember."""
-    found: dict[str, str] = {}
-    for protection in _PROTECTIONS:
-        if protection.strength(values) > protection.strength(_NOTHING_SET):
-            found |= protection.among({name: values[name][0] for name in named})
-    return found
+def is_protecting(key: str) -> bool:
+    """Whether a setting takes part in a protection."""
+    return any(re.fullmatch(protection.keys, key) for protection in _PROTECTIONS)
 
 
-class LostProtection(NamedTuple):
-    """Settings that are absent now.
+def synonyms(key: str) -> list[str]:
+    """Return the names of one setting in all its units, the strongest first."""
+    lists = ([synonym for synonym, _ in found] for found in BROKER_SYNONYMS.values())
+    return next((names for names in lists if key in names), [key])
 
-    Attributes:
-        former: their last values.
-        waivers: the values in force. Setting them changes nothing, but counts as naming the settings.
+
+def static_configs(texts: Mapping[str, str]) -> BrokerConfigs:
+    return BrokerConfigs(broker={}, cluster={}, static=texts)
+
+
+def lost_protections(now: BrokerConfigs, other: BrokerConfigs, topics: TopicConfigs) -> list[Protection]:
+    """Return the protections that `other` gives to one of the topics, and `now` does not.
+
+    Raises:
+        ConfigError: a static value is malformed.
     """
-
-    former: dict[str, str]
-    loss: str
-    waivers: dict[str, str]
+    return [one for one in _PROTECTIONS if any(one.is_weaker(now, other, topic) for topic in topics)]
 
 
-def lost_protections(
-    remembered: Mapping[str, str], values: Values, named: Collection[str]
-) -> Iterator[LostProtection]:
-    """Yield the remembered settings that the user has not named, and that would protect more."""
-    for protection in _PROTECTIONS:
-        absent = {
-            name: text
-            for name, text in protection.among(remembered).items()
-            if not any(synonym in named for synonym in _synonyms(name))
-        }
-        former, waivers = dict(absent), {}
-        while absent and _would_protect(protection, absent, values):
-            key = "listeners" if "listeners" in absent else _synonyms(next(iter(absent)))[0]
-            waivers[key] = _text_in_force(key, values)
-            absent = {name: text for name, text in absent.items() if name not in _synonyms(key)}
-        if waivers:
-            yield LostProtection(former, protection.loss, waivers)
-
-
-def _would_protect(protection: _Protection, remembered: Mapping[str, str], values: Values) -> bool:
-    try:
-        return protection.is_raised_by(remembered, values)
-    except ConfigError:
-        return True  # the value is corrupt, but the name shows that it protected
-
-
-def _text_in_force(name: str, values: Values) -> str:
-    definition = broker_definition(name)
-    assert definition is not None
-    return value_text(_value(values, definition.name), definition.type) or ""
-
-
-def loss_without(name: str, text: str, values: Values, *, is_temporary: bool) -> str | None:
-    """Return what goes wrong if a setting is left out; None unless it protects more than `values`."""
-    for protection in _PROTECTIONS:
-        if re.fullmatch(protection.keys, name) and (protection.guards_access or not is_temporary):
-            try:
-                return protection.loss if protection.is_raised_by({name: text}, values) else None
-            except ConfigError:
-                return None  # no such value can have been meant for this setting
-    return None
+def describe_losses(lost: Iterable[Protection]) -> str:
+    return ", and ".join(dict.fromkeys(protection.loss for protection in lost))

@@ -8,11 +8,12 @@ happens to one that is not applied.
 from __future__ import annotations
 
 import logging
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from barnabas.config import derived, image
+from barnabas.config import derived, image, ineffective
 from barnabas.config.broker_checks import connections_per_ip, static_problems, usable_configs
 from barnabas.config.cluster import check_cluster
 from barnabas.config.definitions import (
@@ -30,6 +31,7 @@ from barnabas.config.definitions import (
 )
 from barnabas.config.downgrades import downgrade_warnings
 from barnabas.config.environment import Environment, sasl_defaults
+from barnabas.config.image_volumes import ListDir, Volumes
 from barnabas.config.listeners import (
     ListenerAddress,
     ListenersError,
@@ -39,8 +41,7 @@ from barnabas.config.listeners import (
     parse_listeners,
     protocol_map,
 )
-from barnabas.config.policy import BrokerPolicy, describe_ignored, intended_key, is_meant_as_key, nearest_key
-from barnabas.config.protections import loss_without
+from barnabas.config.policy import BrokerPolicy, describe_ignored, is_meant_as_key, nearest_key
 from barnabas.config.sources import (
     BUILT_IN,
     OVERRIDE,
@@ -104,12 +105,12 @@ class Settings:
 
     __slots__ = (
         "_data_dir",
-        "_names_listeners",
         "_parsed",
         "_set",
         "accepts_unsigned_tokens",
         "client_passwords",
         "cluster_id",
+        "given",
         "is_image",
         "is_temporary",
         "provided",
@@ -127,7 +128,7 @@ class Settings:
         client_passwords: Mapping[str, str] | None = None,
         is_image: bool = False,
         is_temporary: bool = False,
-        names_listeners: bool = True,
+        given: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         """Store settings, which are parsed on first use.
 
@@ -140,11 +141,11 @@ class Settings:
             client_passwords: user -> password, from KAFKA_CLIENT_USERS.
             is_image: whether the broker runs in the container image.
             is_temporary: whether the data is discarded at the end.
-            names_listeners: False if `listeners` is a default, which options may have moved.
+            given: for each protecting key, the user's values in rising precedence.
         """
         self.is_image = is_image
         self.is_temporary = is_temporary
-        self._names_listeners = names_listeners
+        self.given = given or {}
         self.accepts_unsigned_tokens = False
         """Set only by a test broker. No config key sets it, because such a token proves nothing."""
         self.client_passwords = client_passwords or {}
@@ -206,12 +207,6 @@ class Settings:
         return dict(self._set)
 
     @property
-    def named_keys(self) -> set[str]:
-        """The keys for which the user has chosen a value."""
-        named = {name for name, (_, source) in self._set.items() if source != BUILT_IN}
-        return named if self._names_listeners else named - {"listeners"}
-
-    @property
     def static_values(self) -> dict[str, str]:
         """The raw static values, which DescribeConfigs reports as STATIC_BROKER_CONFIG."""
         values = texts_of(self._set)
@@ -249,7 +244,7 @@ class Settings:
             client_passwords=self.client_passwords,
             is_image=self.is_image,
             is_temporary=self.is_temporary,
-            names_listeners=self._names_listeners,
+            given=self.given,
         )
 
     def for_listener(self, listener: str, name: str) -> ConfigValue:
@@ -362,6 +357,7 @@ def load_settings(
     environ: Mapping[str, str] | None = None,
     overrides: Iterable[str] = (),
     read_text: Callable[[str], str] | None = None,
+    list_dir: ListDir = os.listdir,
     listen: str | None = None,
     container: tuple[str, int] | None = None,
     data_dir: tuple[str, SettingSource] | None = None,
@@ -374,6 +370,7 @@ def load_settings(
         files: server.properties files; later ones win.
         overrides: "key=value" strings, which have the highest precedence.
         read_text: returns a file's text; None reads the file system.
+        list_dir: returns the names in a directory.
         listen: HOST:PORT to move the client listener to.
         container: the advertised host and the port of an additional listener on all interfaces.
         data_dir: a literal path and its source. It wins over all but overrides; if BUILT_IN, over nothing.
@@ -387,8 +384,11 @@ def load_settings(
     environ, read_text = environ or {}, read_text or read_text_file
     values: Values = {name: (text, BUILT_IN) for name, text in SHIPPED.items()}
     environment = Environment(environ, read_text)
+    left_out, volumes = list[str](), None
     if environment.is_image:
-        files = image.settings_files(files, environment.mounted_config_dir(), read_text)
+        files, left_out = image.settings_files(files, environment.mounted_config_dir(), read_text)
+        own = data_dir[0] if data_dir and data_dir[1] == BUILT_IN else image.DATA_DIR
+        volumes = Volumes(own, read_text, list_dir)
     from_files = [from_file(one, read_text, is_meant_as_key, is_literal=derived.holds_data) for one in files]
     overridden = from_overrides(overrides)
     stronger = [*environment.layers(), overridden]
@@ -397,26 +397,19 @@ def load_settings(
     if "log.dirs" in overridden:
         data_dir = None
     elif data_dir is not None and data_dir[1] == BUILT_IN:
-        data_dir = _default_data_dir(data_dir[0], values, environment, read_text)
+        data_dir = _default_data_dir(data_dir[0], values, volumes)
     if data_dir is not None:
         values.pop("log.dirs", None)
     provided = derived.resolve_values(values, environ, read_text)
     directory = None if data_dir is None else derived.set_data_dir(values, *data_dir)
-    names_listeners = values["listeners"][1] != BUILT_IN or "advertised.listeners" in values
+    stronger_keys = {name for source in stronger for name in source}
     try:
         _set_listeners(values, listen, container, environment)
-        passwords = _set_security(values, environment, {name for source in stronger for name in source})
+        tls_values, passwords = _set_security(values, environment, stronger_keys)
     except ListenersError as error:
         raise _listeners_error(error, provided) from None
-    _name_assignors(values)
     choose_flush_messages(values, no_sync=no_sync, is_temporary=is_temporary)
-    _check_values(values, provided)
-    _raise_internal_segment_bytes(values)
-    draft = Settings(values, data_dir=directory)
-    _adjust_defaults(values, draft)
-    derived.derive_node_id(
-        values, draft.integer("broker.id"), draft.text("metadata.log.dir") or draft.log_dirs[0]
-    )
+    _complete_values(values, provided, directory)
     settings = Settings(
         values,
         data_dir=directory,
@@ -426,16 +419,31 @@ def load_settings(
         client_passwords=passwords,
         is_image=environment.is_image,
         is_temporary=is_temporary,
-        names_listeners=names_listeners,
+        given=derived.given_texts([*from_files, tls_values, *stronger], texts_of(values), environ, read_text),
     )
-    if environment.is_image:
-        image.warn_unused_mounts([*settings.log_dirs, settings.text("metadata.log.dir") or ""], read_text)
+    if volumes is not None:
+        volumes.check_used(settings.log_dirs, settings.text("metadata.log.dir"), is_temporary=is_temporary)
+        image.warn_unused_mounts(volumes.mounts, read_text)
     environment.warn_unused()
     _check_listeners(settings, provided)
     for warning in downgrade_warnings([*from_files, *stronger], values):
         _log.warning("%s", warning)
+    ineffective.check_left_out_files(left_out, read_text, stronger_keys, settings)
     _check_settings(settings, environment)
     return settings
+
+
+def _complete_values(values: Values, provided: frozenset[str], data_dir: str | None) -> None:
+    """Replace Java's class names, check each value, and add those that follow from others."""
+    _name_assignors(values)
+    ineffective.replace_zookeeper_authorizer(values)
+    _check_values(values, provided)
+    _raise_internal_segment_bytes(values)
+    draft = Settings(values, data_dir=data_dir)
+    _adjust_defaults(values, draft)
+    derived.derive_node_id(
+        values, draft.integer("broker.id"), draft.text("metadata.log.dir") or draft.log_dirs[0]
+    )
 
 
 def _check_settings(settings: Settings, environment: Environment) -> None:
@@ -443,31 +451,17 @@ def _check_settings(settings: Settings, environment: Environment) -> None:
     _check_groups(settings)
     _check_release(settings)
     _check_statuses(settings.statuses(), settings.values)
-    _check_mistaken_names(environment.unknown_values() | settings.values, settings)
+    ineffective.check_mistaken_names(environment.unknown_values() | settings.values, settings)
+    ineffective.check_placeholders(settings)
+    ineffective.check_client_users(environment, settings)
+    ineffective.check_authorizer(settings)
     _check_problems(settings)
 
 
-def _default_data_dir(
-    path: str, values: Values, environment: Environment, read_text: Callable[[str], str]
-) -> tuple[str, SettingSource] | None:
+def _default_data_dir(path: str, values: Values, volumes: Volumes | None) -> tuple[str, SettingSource] | None:
     if values.keys() & {"log.dirs", "log.dir"}:
         return None
-    return image.data_dir(path, read_text) if environment.is_image else path, BUILT_IN
-
-
-def _check_mistaken_names(given: Values, settings: Settings) -> None:
-    """Raise SettingsError if an unknown name was meant as a setting that would protect more."""
-    for name, (text, source) in given.items():
-        key = None if broker_definition(name) else intended_key(name)
-        meant, advice = text, key
-        if days := re.fullmatch(r"log\.retention\.days?=\s*([0-9]{1,7})\s*", f"{name}={text}"):
-            key, meant = "log.retention.hours", str(24 * int(days[1]))  # no setting counts in days
-            advice = f"{key}={meant}"
-        if key and (loss := loss_without(key, meant, settings.values, is_temporary=settings.is_temporary)):
-            raise SettingsError(
-                f"{source.text}: {name!r} is not a broker config, so {loss}; "
-                f"set {advice} instead, or remove it"
-            )
+    return path if volumes is None else volumes.default_log_dir(), BUILT_IN
 
 
 def _check_problems(settings: Settings) -> None:
@@ -504,12 +498,20 @@ def _set_listeners(
         derived.add_container_listener(values, *container)
 
 
-def _set_security(values: Values, environment: Environment, stronger: set[str]) -> dict[str, str]:
-    """Apply the images' own TLS and SASL variables, except to `stronger` keys; return user -> password."""
+def _set_security(
+    values: Values, environment: Environment, stronger: set[str]
+) -> tuple[Values, dict[str, str]]:
+    """Apply the images' own TLS and SASL variables, except to `stronger` keys.
+
+    Returns:
+        What the TLS variables set, and user -> password.
+    """
     protocols = client_protocols(texts_of(values))
     defaults: Values = {}
+    tls_values: Values = {}
     if tls := [name for name, protocol in protocols.items() if protocol and protocol.has_tls]:
-        values |= {name: given for name, given in environment.tls_values(tls).items() if name not in stronger}
+        tls_values = environment.tls_values(tls)
+        values |= {name: given for name, given in tls_values.items() if name not in stronger}
         defaults |= environment.tls_defaults(values)
     sasl = [name for name, protocol in protocols.items() if protocol and protocol.has_sasl]
     passwords = environment.client_passwords() if sasl else {}
@@ -517,7 +519,7 @@ def _set_security(values: Values, environment: Environment, stronger: set[str]) 
         defaults |= sasl_defaults(passwords, sasl, values)
     for name, default in defaults.items():
         values.setdefault(name, default)
-    return passwords
+    return tls_values, passwords
 
 
 def _adjust_defaults(values: Values, draft: Settings) -> None:

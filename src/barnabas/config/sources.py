@@ -53,6 +53,15 @@ def read_text_file(path: str) -> str:
     return decode_escaped(content)
 
 
+def may_exist(path: str, read_text: ReadText) -> bool:
+    """An unreadable file counts, so that startup fails instead of ignoring its security settings or data."""
+    try:
+        read_text(path)
+    except (OSError, ValueError) as error:
+        return not isinstance(error, FileNotFoundError | NotADirectoryError)
+    return True
+
+
 def read_file(path: str, read_text: ReadText, exempt: str | None = None) -> str:
     """Return a file's text, or raise SettingsError.
 

@@ -87,9 +87,12 @@ class StartDirectories:
         """
         if not self._settings.boolean("remote.log.storage.system.enable"):
             check_not_tiered(image)
+        known = image.brokers.get(self._settings.node_id)
+        if known is None or not directory_check.is_own_run(known.incarnation_id):
+            self._logs.find_foreign_roots(known.broker_epoch if known else -1)
         if self._protections is not None:
             used = [root for root in self._online(plan) if root not in plan.log_dirs.formatted]
-            self._protections.check(used, image)
+            self._protections.check(used, image, is_foreign=bool(self._logs.foreign_roots))
         if image.security.acls and not self._settings.text("authorizer.class.name"):
             _log.warning(
                 "the stored ACLs are not enforced, because authorizer.class.name is not set; "
@@ -104,9 +107,6 @@ class StartDirectories:
             return None if directory is None else paths_by_id.get(directory)
 
         self._duplicates = directory_check.find_twins(self._disk, roots, assigned, image.topic_name)
-        known = image.brokers.get(self._settings.node_id)
-        if known is None or not directory_check.is_own_run(known.incarnation_id):
-            self._logs.find_foreign_roots(known.broker_epoch if known else -1)
         if self._settings.is_clustered:
             self._check_migrated(plan, image)
             directory_check.check_formats(self._disk, self._logs.foreign_roots)

@@ -3,25 +3,9 @@
 import pytest
 
 from barnabas.config.settings import SettingsError, load_settings
-from barnabas.config.sources import BUILT_IN
+from tests.support.image_settings import MOUNTED, MUTUAL, SASL, load
 
-SASL = "listeners=SASL_PLAINTEXT://:9092\n"
-MUTUAL = "listeners=SSL://:9092\nssl.client.auth=required\n"
-MOUNTED = "/mnt/shared/config/server.properties"
 WARNING = "replaces a secured listener with an open one"
-
-
-def load(mounted=None, *, files=(), overrides=(), **variables):
-    def read_text(path):
-        found = (mounted or {}).get(path, FileNotFoundError())
-        if isinstance(found, OSError):
-            raise found
-        return found
-
-    environ = {"BARNABAS_IMAGE": "1"} | {f"KAFKA_{name}": text for name, text in variables.items()}
-    return load_settings(
-        files=files, environ=environ, read_text=read_text, overrides=overrides, data_dir=("/own", BUILT_IN)
-    )
 
 
 @pytest.mark.parametrize(
@@ -63,9 +47,10 @@ def test_a_secured_file_applies_in_each_usual_folder(folder):
 def test_a_mounted_file_that_is_not_read_causes_a_warning(caplog):
     load({MOUNTED: SASL}, files=[MOUNTED])
     assert "is ignored" not in caplog.text
-    load({MOUNTED: SASL, "/tuning": ""}, files=["/tuning"])
+    with pytest.raises(SettingsError, match="another file is read instead"):
+        load({MOUNTED: SASL, "/tuning": ""}, files=["/tuning"])
     assert f"{MOUNTED} is ignored, with any security settings" in caplog.text
-    load({"/etc/kafka/server.properties": "", "/etc/kafka/kraft/server.properties": SASL})
+    load({"/etc/kafka/server.properties": "", "/etc/kafka/kraft/server.properties": "node.id=2"})
     assert "kraft/server.properties is ignored" in caplog.text
 
 
@@ -78,7 +63,7 @@ def test_a_volume_for_another_image_is_used_unless_the_own_directory_has_data():
     mounted = {"/proc/self/mounts": "/dev/vda /bitnami ext4 rw 0 0\n"}
     assert load().log_dirs == ["/own"]
     assert load(mounted).log_dirs == ["/bitnami/kafka/data"]
-    assert load(mounted, LOG_DIRS="/chosen").log_dirs == ["/chosen"]
+    assert load(mounted, LOG_DIRS="/bitnami/chosen").log_dirs == ["/bitnami/chosen"]
     assert load(mounted | {"/own/meta.properties": ""}).log_dirs == ["/own"]
 
 
@@ -144,7 +129,7 @@ def test_users_and_passwords_must_pair_up(users, passwords):
 def test_passwords_are_not_printed_and_unused_ones_get_a_warning(caplog):
     settings = load({MOUNTED: SASL}, CLIENT_PASSWORDS="hunter2")
     assert settings.client_passwords == {"user": "hunter2"}
-    load(CLIENT_PASSWORDS="hunter2")
+    load({MOUNTED: MUTUAL}, CLIENT_PASSWORDS="hunter2")
     assert "KAFKA_CLIENT_PASSWORDS is ignored: it needs a SASL listener" in caplog.text
     assert "hunter2" not in f"{list(settings.entries())}{caplog.text}"
 
@@ -191,7 +176,7 @@ def test_an_unused_volume_gets_a_warning_and_the_data_stays(mount, caplog):
     mounted = {"/proc/self/mounts": f"a / ext4\na {mount} ext4\na /etc/kafka ext4\na /kafka-scripts ext4\n"}
     load(mounted, LOG_DIRS=f"{mount}/below")
     assert "the volume" not in caplog.text
-    assert load(mounted).log_dirs == ["/own"]
+    assert load(mounted | {"/own/meta.properties": ""}).log_dirs == ["/own"]
     assert f"the volume of {mount} is not used" in caplog.text
 
 

@@ -89,6 +89,8 @@ MODULES: Final = (
     "barnabas.config.derived",
     "barnabas.config.environment",
     "barnabas.config.image",
+    "barnabas.config.image_volumes",
+    "barnabas.config.ineffective",
     "barnabas.config.settings",
     "barnabas.config.sources",
     "barnabas.config.syncing",
