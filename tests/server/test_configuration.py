@@ -119,7 +119,7 @@ def test_a_broker_reads_exactly_the_config_keys_that_are_marked_as_applied(tmp_p
         )
         GroupConfigs(lambda: settings, services.image).of("g")
         max_delays(services)
-        serve._start_metrics(settings, broker)
+        serve.start_metrics(settings, broker)
         _ = (
             services.groups,
             services.shares,

@@ -95,13 +95,13 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     from barnabas.server.broker import Broker, StartError
     from barnabas.system.allocator import reuse_large_buffers
 
-    _log_to_stderr()
+    set_up_logging()
     settings = settings_of(options, scratch)
     if settings.is_image:
         from barnabas.cli.log_levels import apply_log_levels
 
         apply_log_levels(os.environ, _warn)
-    seed = _load_seed(settings, options)
+    seed = load_seed_of(settings, options)
     broker = _make_node(settings, options)
     is_stopping = _stop_on_signals(broker)
     progress = RecoveryLines(is_stopping=is_stopping)
@@ -123,7 +123,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     try:
         if seed is not None and isinstance(broker, Broker):
             _apply_seed(broker, settings, seed)
-        metrics = _start_metrics(settings, broker) if isinstance(broker, Broker) else None
+        metrics = start_metrics(settings, broker) if isinstance(broker, Broker) else None
     except UsageError:
         broker.stop(now=True)
         broker.run()
@@ -201,7 +201,7 @@ def _make_node(settings: Settings, options: ServeOptions) -> Broker | Controller
     return ControllerServer(settings)
 
 
-def _load_seed(settings: Settings, options: ServeOptions) -> Seed | None:
+def load_seed_of(settings: Settings, options: ServeOptions) -> Seed | None:
     is_requested = bool(options.topics) or options.seed is not None
     has_topics = bool(os.environ.get("KAFKA_CREATE_TOPICS"))
     users = settings.client_passwords if settings.client_passwords and _offers_scram(settings) else {}
@@ -249,8 +249,13 @@ def _apply_seed(broker: Broker, settings: Settings, seed: Seed) -> None:
         raise UsageError(str(error)) from None
 
 
-def _start_metrics(settings: Settings, broker: Broker) -> MetricsProcess | None:
+def start_metrics(
+    settings: Settings, broker: Broker, *, on_free_ports: bool = False
+) -> MetricsProcess | None:
     """Bind the metrics, console and schema registry listeners; a separate process will serve them.
+
+    Args:
+        on_free_ports: leave the configured ports to the broker that has them.
 
     Raises:
         UsageError: an address is invalid or cannot be bound, or packages are missing.
@@ -270,6 +275,8 @@ def _start_metrics(settings: Settings, broker: Broker) -> MetricsProcess | None:
     from barnabas.operations.web.metrics_process import MetricsError
     from barnabas.operations.web.startup import start_web
 
+    if on_free_ports:
+        metrics, console, registry = (address and (address[0], 0) for address in (metrics, console, registry))
     try:
         return start_web(settings, broker, metrics=metrics, console=console, registry=registry)
     except MetricsError as error:
@@ -479,7 +486,7 @@ def _megabytes(size_bytes: int) -> str:
     return f"{size_bytes / 1e6:.0f} MB"
 
 
-def _log_to_stderr() -> None:
+def set_up_logging() -> None:
     class Bounded(PriorityFormatter):
         """Truncates long lines, which clients can cause with group ids, member ids or rebalance reasons."""
 

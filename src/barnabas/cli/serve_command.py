@@ -1,6 +1,6 @@
-"""The click command for `barnabas serve`: help, completion, usage errors and --print-config.
+"""The click command for `barnabas serve`: help, completion, usage errors, --print-config and --check.
 
-The print options are not in the `serve_options` table, because they start no broker and so need no fast path.
+Those two are not in the `serve_options` table, because they start no broker and so need no fast path.
 """
 
 from typing import Any
@@ -35,6 +35,12 @@ def _option(spec: OptionSpec) -> click.Option:
 
 _PRINT_OPTIONS = [
     click.Option(
+        ["--check"],
+        is_flag=True,
+        help="Check settings, extras, TLS files and data as startup does, then exit. It changes nothing, and "
+        "can run beside the running broker.",
+    ),
+    click.Option(
         ["--print-config"],
         is_flag=True,
         help="Show every key, its value, source and status, then exit.",
@@ -49,7 +55,7 @@ _PRINT_OPTIONS = [
 ]
 
 
-def _run(*, print_config: bool, output: str, file: str | None, **given: Any) -> None:
+def _run(*, check: bool, print_config: bool, output: str, file: str | None, **given: Any) -> None:
     if file is not None:
         if given["config"] is not None:
             raise click.UsageError("give the properties file once: as FILE or with --config")
@@ -57,6 +63,8 @@ def _run(*, print_config: bool, output: str, file: str | None, **given: Any) -> 
     if given["ephemeral"] and given["data_dir"] is not None:
         raise click.UsageError("--ephemeral and --data-dir exclude each other")
     options = ServeOptions(**given)
+    if check and print_config:
+        raise click.UsageError("--check and --print-config exclude each other")
     if print_config:
         from barnabas.cli import print_config as printing
 
@@ -64,6 +72,11 @@ def _run(*, print_config: bool, output: str, file: str | None, **given: Any) -> 
         return
     if output != "plain":
         raise click.UsageError("--output goes with --print-config")
+    if check:
+        from barnabas.cli.serve_check import check_startup
+
+        check_startup(options)
+        return
     click.get_current_context().exit(serve(options))
 
 
@@ -87,5 +100,6 @@ Examples:
   barnabas serve --data-dir /var/lib/barnabas --listen 0.0.0.0:9092
   barnabas serve --config server.properties --override log.retention.hours=24
   barnabas serve --config server.properties --print-config
+  barnabas serve --config server.properties --check
 """,
 )

@@ -163,8 +163,9 @@ class MetadataLog:
         """
         replay = MetadataReplay(self._directory.disk, self._path, image)
         try:
-            replay.run()
+            # First, because the broker beside `serve --check` may append meanwhile.
             self._known_end = known_end(self._directory.disk, self._path)
+            replay.run()
         except OSError as error:
             raise self._directory.failed(error, f"reading {self._path}") from error
         self.bootstrap_records = replay.bootstrap_records or list(bootstrap)

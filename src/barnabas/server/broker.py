@@ -11,7 +11,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
@@ -39,7 +39,7 @@ from barnabas.handlers.fast_path import FastPath
 from barnabas.handlers.request_log import RequestLog
 from barnabas.handlers.routes import ROUTES
 from barnabas.handlers.services import BrokerServices
-from barnabas.metadata.formatting import LogDirs
+from barnabas.metadata.formatting import LogDirs, LogDirsPlan
 from barnabas.metadata.image import ConfigResourceType, Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.topic_configs import LogConfigs, warn_of_invalid
@@ -94,6 +94,11 @@ STOP_DEADLINE_MS = 5_000
 """How long shutdown waits for requests in flight. Parked requests are completed immediately."""
 
 _CERTIFICATE_CHECK_MS = 5_000
+
+_REFUSALS = (
+    ListenError, TlsConfigError, LogManagerError, MetadataError, ConfigError, ApiError, UnsupportedLogError,
+    OSError,
+)  # fmt: skip
 
 
 class StartError(Exception):
@@ -233,20 +238,53 @@ class Broker:
             retry_lazy_imports()
             self._bind()
             self._load(progress)
-        except (
-            ListenError, TlsConfigError, LogManagerError, MetadataError, ConfigError, ApiError,
-            UnsupportedLogError, OSError,
-        ) as error:  # fmt: skip
+        except _REFUSALS as error:
             self._reactor.close()
             raise StartError(str(error)) from error
         finally:
             if collecting:
                 gc.enable()
 
+    def check(self) -> None:
+        """Run the steps of `start` that can refuse, up to where the broker would register.
+
+        It is an alternative to `start`, and accepts no connection. On an `OverlayDisk` it changes nothing.
+
+        Raises:
+            StartError: as `start` would.
+        """
+        settings = self._settings
+        try:
+            self._reactor.admit_connections(False)
+            self._listen([replace(address, port=0) for address in settings.listeners])
+            self._made_role = role = self._make_role()
+            self._make_logs()
+            role.lock(self._logs)
+            plan, directories = self._inspect()
+            role.check(plan, self._identity({}), directories, self._logs)
+            self._make_dynamic_configs()
+            self._dynamic.load_tls()
+            self._check_certificates([])
+            if settings.boolean("remote.log.storage.system.enable"):
+                from barnabas.server.tiering import open_configured_store  # noqa: PLC0415
+
+                open_configured_store(self._dynamic.current(), self._disk)
+        except _REFUSALS as error:
+            raise StartError(str(error)) from error
+        finally:
+            if self._made_role is not None:
+                self._made_role.close()
+            self._threads.close()
+            self._security.close()
+            self._reactor.close()
+
     def _bind(self) -> None:
         if self._settings.is_clustered:
             self._reactor.admit_connections(False)  # until `ClusterMember.serve`
-        for address in self._settings.listeners:
+        self._listen(self._settings.listeners)
+
+    def _listen(self, addresses: Sequence[ListenerAddress]) -> None:
+        for address in addresses:
             listener = self._reactor.listen(
                 configs.listener_config(self._settings, address),
                 self._security.handler(address, self._dispatcher),
@@ -279,16 +317,13 @@ class Broker:
             on_metadata_failure=lambda *failure: self._failures.metadata_directory_failed(*failure),  # noqa: PLW0108 - set later
         )
 
-    def _load(self, progress: Callable[[RecoveryProgress], None] | None) -> None:
+    def _make_logs(self) -> None:
         settings = self._settings
-        self._made_role = role = self._make_role()
-        self._routes |= role.routes
-        log_dirs, metadata_dir = [os.path.abspath(path) for path in settings.log_dirs], role.metadata_dir
         self._logs = LogManager(
             disk=self._disk,
             clock=self._clock,
             entropy=self._entropy,
-            directories=log_dirs,
+            directories=[os.path.abspath(path) for path in settings.log_dirs],
             config_for=self._log_config,
             topic_id_for=self._topic_id,
             topic_name_for=lambda topic_id: self._controller.image.topic_name(topic_id),  # noqa: PLW0108 - set later
@@ -300,13 +335,20 @@ class Broker:
             call_at_turn_end=self._reactor.call_promptly,
         )
         self._failures = DirectoryFailures(
-            metadata_dir=metadata_dir,
+            metadata_dir=self._role.metadata_dir,
             logs=self._logs,
             controller=lambda: self._controller,
             directory_ids=lambda: self._directory_ids,
             call_soon=self._reactor.call_soon,
             stop=lambda: self.stop(now=True),
         )
+
+    def _load(self, progress: Callable[[RecoveryProgress], None] | None) -> None:
+        settings = self._settings
+        self._made_role = role = self._make_role()
+        self._routes |= role.routes
+        self._make_logs()
+        log_dirs, metadata_dir = [directory.path for directory in self._logs.directories], role.metadata_dir
         self._space = DiskSpace(
             self._logs,
             metadata_dir=metadata_dir,
@@ -333,13 +375,17 @@ class Broker:
             self._logs.release()
             raise
 
-    def _join(self, advertised: dict[str, Endpoint]) -> LogDirs:
-        """Get the metadata and register; return the log directories, which are now formatted."""
+    def _inspect(self) -> tuple[LogDirsPlan, StartDirectories]:
         directories = StartDirectories(
             self._settings, disk=self._disk, clock=self._clock, entropy=self._entropy, logs=self._logs
         )
         plan = directories.inspect(self._role.metadata_dir)
         self._directory_ids = plan.log_dirs.directory_ids
+        return plan, directories
+
+    def _join(self, advertised: dict[str, Endpoint]) -> LogDirs:
+        """Get the metadata and register; return the log directories, which are now formatted."""
+        plan, directories = self._inspect()
         return self._role.join(plan, self._identity(advertised), directories, self._logs)
 
     def _make_room(self) -> None:
@@ -367,8 +413,7 @@ class Broker:
         # Only now, so that a clean shutdown marker never belongs to an older run than the lock file.
         directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
 
-    def _host(self, formatted: LogDirs) -> None:
-        """Start the components that need both logs and metadata: moves, replicas, configs, compaction."""
+    def _make_dynamic_configs(self) -> None:
         settings, role = self._settings, self._role
         self._moves = LogMoves(
             self._logs,
@@ -393,6 +438,11 @@ class Broker:
             controller=self._controller,
             directory_ids=self._directory_ids,
         )
+
+    def _host(self, formatted: LogDirs) -> None:
+        """Start the components that need both logs and metadata: moves, replicas, configs, compaction."""
+        settings, role = self._settings, self._role
+        self._make_dynamic_configs()
         self._moves.settle()
         self._replicas = ReplicaManager(
             local_id=settings.node_id,

@@ -156,6 +156,11 @@ class ClusterMember:
     def lock(self, logs: LogManager) -> None:
         """Leave that to `join`, because locking creates the directories."""
 
+    def check(
+        self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
+    ) -> None:
+        self._catch_up(plan, node, directories, logs)
+
     def join(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
     ) -> LogDirs:
@@ -165,11 +170,11 @@ class ClusterMember:
         self.controller.subscribe(lambda *_: self._write_last_run())
         return plan.log_dirs
 
-    def _register(
+    def _catch_up(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
-    ) -> LogDirsPlan:
-        """Catch up on the metadata, check for data loss and register; return `plan` with the cluster id."""
-        observer, membership = self.controller.observer, self.controller.membership
+    ) -> Admission:
+        """Fetch the metadata, and check the directories and the settings against it."""
+        observer = self.controller.observer
         is_formatted = len(plan.log_dirs.formatted) < len(plan.log_dirs.directory_ids)
         if is_formatted:
             logs.lock_directories()  # otherwise after registering, because locking creates them
@@ -181,6 +186,14 @@ class ClusterMember:
         self._run_until(lambda: observer.is_caught_up and observer.voters.is_checked)
         directories.check(plan, observer.image)
         self._require_min_isr(admission)
+        return admission
+
+    def _register(
+        self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
+    ) -> LogDirsPlan:
+        """Catch up on the metadata, check for data loss and register; return `plan` with the cluster id."""
+        observer, membership = self.controller.observer, self.controller.membership
+        admission = self._catch_up(plan, node, directories, logs)
         has_all_records = self._admit(admission)
         epochs = {clean_marker_epoch(directory) for directory in logs.directories}
         before = observer.image.brokers.get(node.node_id)

@@ -105,9 +105,13 @@ class DynamicConfigs:
         self._controller.check_listeners = self.check_listeners
         self._warn_ignored(self._controller.image.configs)
         warn_of_hidden(self._settings, self._controller.broker_configs())
-        self._renew_tls(self.current(), at_startup=True)
+        self.load_tls()
         self._apply()
         self._register_cordoned()
+
+    def load_tls(self) -> None:
+        """Give the listeners the stored TLS configs. Raises TlsConfigError if a restriction fails."""
+        self._renew_tls(self.current(), at_startup=True)
 
     def _warn_ignored(self, configs: Mapping[ConfigResource, Iterable[str]]) -> None:
         """Warn, per resource type, of those `configs` that are set but have no effect."""

@@ -70,6 +70,11 @@ class Role(Protocol):
     def lock(self, logs: LogManager) -> None:
         """Lock the log directories, if that must happen before anything in them is read."""
 
+    def check(
+        self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
+    ) -> None:
+        """Do only the part of `join` that writes nothing, and that the other nodes do not notice."""
+
     def join(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
     ) -> LogDirs:

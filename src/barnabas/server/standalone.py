@@ -86,14 +86,20 @@ class Standalone:
     def lock(self, logs: LogManager) -> None:
         logs.lock_directories()
 
-    def join(
+    def check(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
-    ) -> LogDirs:
-        settings, call_later = self._settings, self._reactor.call_later
+    ) -> None:
         self.controller = self._make_controller(node, logs)
         if not plan.is_new:
             self._load_controller(node, logs)
             directories.check(plan, self.controller.image)
+
+    def join(
+        self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
+    ) -> LogDirs:
+        settings, call_later = self._settings, self._reactor.call_later
+        self.check(plan, node, directories, logs)
+        if not plan.is_new:
             self._watch_downtime()  # first, because a clock that is ahead would expire everything
             self._make_room()
         directories.prepare(plan)

@@ -28,7 +28,7 @@ from barnabas.tiered.layout import topic_prefix
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.purges import Purges
 from barnabas.tiered.remote_log import RemoteLog
-from barnabas.tiered.store import StoreError, open_store
+from barnabas.tiered.store import ObjectStore, StoreError, open_store
 from barnabas.tiered.task import PartitionTask
 from barnabas.tiered.topics import TieredTopics
 from barnabas.timing.steps import StepRunner, Steps
@@ -47,6 +47,19 @@ class _Schedule:
     due_ms: int = 0
     backoff_ms: int = 0
     is_running: bool = False
+
+
+def open_configured_store(settings: Settings, disk: Disk) -> ObjectStore:
+    """Return the store without contacting it. Raises ConfigError if it or the cache cannot be used."""
+    cache_dir = settings.text("remote.log.cache.dir")
+    if cache_dir and not disk.is_dir(cache_dir):
+        raise ConfigError(f"remote.log.cache.dir: {cache_dir} is not a directory")
+    try:
+        return open_store(
+            *(settings.text(f"remote.log.storage.{key}") or "" for key in ("url", "endpoint", "region"))
+        )
+    except StoreError as error:
+        raise ConfigError(f"remote.log.storage.url: {error}") from None
 
 
 class Tiering:
@@ -80,12 +93,7 @@ class Tiering:
         self._scan_is_due = False
         self._log_errors_from_ms = 0
         settings = current_settings()
-        try:
-            self._store = open_store(
-                *(settings.text(f"remote.log.storage.{key}") or "" for key in ("url", "endpoint", "region"))
-            )
-        except StoreError as error:
-            raise ConfigError(f"remote.log.storage.url: {error}") from None
+        self._store = open_configured_store(settings, disk)
         self._topics = TieredTopics(disk, directory, self._store, services.cluster_id)
         self._topics.note_deleted(
             self._topics.recorded.intersection(services.replicas.partitions.deleted_topic_ids)
@@ -102,7 +110,7 @@ class Tiering:
         self._backoff_ms = settings.integer("remote.log.manager.task.retry.backoff.ms")
         self._backoff_max_ms = settings.integer("remote.log.manager.task.retry.backoff.max.ms")
         self._closer = self._runner("closer")
-        self._context = self._make_context(settings, entropy, disk)
+        self._context = self._make_context(settings, entropy)
         self._configure()
         self._purges = Purges(
             disk, directory, self._runner("purges", 1).run_blocking, may_have_purged=self._may_have_purged()
@@ -117,10 +125,8 @@ class Tiering:
             return True
         return any(log.log_start_offset > 0 and log.topic_id in tiered for log in registry.logs.values())
 
-    def _make_context(self, settings: Settings, entropy: Entropy, disk: Disk) -> TieredContext:
+    def _make_context(self, settings: Settings, entropy: Entropy) -> TieredContext:
         cache_dir, page_cache = settings.text("remote.log.cache.dir"), PageCache()
-        if cache_dir and not disk.is_dir(cache_dir):
-            raise ConfigError(f"remote.log.cache.dir: {cache_dir} is not a directory")
         readers = settings.integer("remote.log.reader.threads")
         cache = partial(
             DownloadCache,

@@ -140,7 +140,7 @@ class OverlayDisk:
         return content.size_own
 
     def identity(self, path: str) -> tuple[int, int]:
-        return self._below.identity(path)
+        return (0, hash(path)) if path in self._made_dirs else self._below.identity(path)
 
     def space(self, path: str) -> tuple[int, int]:
         return self._below.space(path)

@@ -271,8 +271,8 @@ def test_a_short_recovery_prints_nothing(capsys: pytest.CaptureFixture[str]) -> 
 def test_long_log_messages_are_truncated_except_in_the_request_log() -> None:
     script = """
 import logging
-from barnabas.cli.serve import _log_to_stderr
-_log_to_stderr()
+from barnabas.cli.serve import set_up_logging
+set_up_logging()
 logging.getLogger("barnabas.coordinator").info("group %r: %s", "\\0" * 30_000, "rebalance")
 logging.getLogger("barnabas.coordinator").info("short")
 logging.getLogger("kafka.request.logger").warning("{" + "x" * 10_000 + "}")

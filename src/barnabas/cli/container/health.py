@@ -25,7 +25,7 @@ _STARTS_CLUSTER: Final = rf"{_PROGRAM}cluster[\0\s]+up\b"
 _STARTS_NOTHING: Final = (
     r"(?m)(^|[ \t])#.*"
     r"""|\b(echo|printf)\b("[^"\n]*"|'[^'\n]*'|[^;&|\n"'])*"""
-    r"|\bserve\b[^;&|\n]*--(print-config|help)"
+    r"|\bserve\b[^;&|\n]*--(print-config|check|help)"
 )
 """In a script: comments, messages, and a `serve` that only prints."""
 _TIMEOUT_S: Final = 20.0
