@@ -97,6 +97,7 @@ nav:
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
       - docs/reference/recovery.md
+      - docs/reference/files.md
       - docs/reference/redrive.md
       - docs/reference/errors.md
       - docs/reference/group-diagnosis.md

@@ -19,9 +19,9 @@ from pathlib import Path
 
 import pytest
 
+from barnabas.base import broker_files
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError
-from barnabas.storage.broker_files import KERBEROS_PAUSE_FILE
 from barnabas.testing.realm import Realm
 from harness import kerberos, toolchain
 from harness.broker import BarnabasBroker
@@ -583,7 +583,7 @@ def test_the_pause_after_a_rejected_key_survives_restarts_of_the_broker(own_real
 def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(own_realm, tmp_path, change):
     from barnabas.security.sasl import gss, tickets
 
-    old, path = tmp_path / "old.keytab", tmp_path / "data" / KERBEROS_PAUSE_FILE
+    old, path = tmp_path / "old.keytab", tmp_path / "data" / broker_files.KERBEROS_PAUSE.name
     new = outdate(own_realm, "alice", old)
 
     owners = []
@@ -615,7 +615,7 @@ def test_a_stored_pause_holds_back_only_the_rejected_key_and_only_for_its_time(o
         pause["rejected_s"] += -3601 if change == "time has passed" else 10**8
         path.write_text(json.dumps({name: pause}))
     assert has_ticket() == (change == "new keys")
-    is_tried_again = change in ("time has passed", "corrupt", "no folder")
+    is_tried_again = change in ("time has passed", "no folder")
     assert requests_of(own_realm, "PREAUTH_FAILED") == 1 + is_tried_again
     assert path.exists() == (change not in ("new keys", "no folder"))
     if change == "time has passed":

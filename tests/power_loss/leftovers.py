@@ -7,6 +7,7 @@ from typing import Any
 from harness.sim.disk import MemoryDisk
 from tests.power_loss.history import expect
 from tests.power_loss.machine import ROOT
+from tests.support.left_files import undeclared_files
 
 _ROOT_FILES = {
     ".barnabas-unchecked-transactions",
@@ -25,6 +26,8 @@ _SNAPSHOT_SUFFIX = ".snapshot"
 
 
 def check_leftovers(disk: MemoryDisk, logs: Any) -> None:
+    undeclared = undeclared_files(disk, ROOT)
+    expect(not undeclared, f"base/broker_files.py has no row for {undeclared}")
     open_logs = {log.name: log for log in logs.registry.logs.values()}
     for name in disk.list_dir(ROOT):
         path = f"{ROOT}/{name}"

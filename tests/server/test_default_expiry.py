@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from barnabas.base import broker_files
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.metadata.topic_configs import topic_log_config
 from barnabas.protocol import messages as m
 from barnabas.server.downtime import ClockReading
-from barnabas.storage.broker_files import CLOCK_FILE
 from barnabas.storage.retention import RetentionRules
 from barnabas.tiered.history import is_expired
 from harness.waiting import wait_until
@@ -246,7 +246,9 @@ def test_a_clock_that_is_corrected_and_wrong_again_at_the_next_boot_gets_another
     with booted(used, YEAR_MS) as broker:
         broker.clock.stepped_ms = 0
         assert has_everything(broker)
-        wait_until(lambda: len(set((used / CLOCK_FILE).read_text().split())) == 1, "the corrected time")
+        wait_until(
+            lambda: len(set((used / broker_files.CLOCK.name).read_text().split())) == 1, "the corrected time"
+        )
     with booted(used, YEAR_MS + 2 * HOUR_MS) as broker:
         assert has_everything(broker)
 
@@ -259,11 +261,25 @@ def test_a_restart_soon_after_a_step_keeps_the_hold(used):
         assert has_everything(broker)
 
 
-@pytest.mark.parametrize("content", [b"", b"\0" * 28, b"12 x\n"])
-def test_without_a_readable_file_the_last_metadata_record_tells_the_downtime(used, content):
-    (used / CLOCK_FILE).write_bytes(content)
+def test_without_the_file_the_last_metadata_record_tells_the_downtime(used):
+    (used / broker_files.CLOCK.name).unlink()
     with booted(used, YEAR_MS) as broker:
         assert has_everything(broker)
+        assert not (used / broker_files.EXPIRY_HOLD.name).exists()
+
+
+@pytest.mark.parametrize("content", [b"", b"\0" * 28, b"12 x\n", b"9900000000000 1700000000000\n"])
+def test_a_corrupt_file_holds_expiry_although_the_last_record_has_the_wrong_time_too(used, content):
+    with booted(used, YEAR_MS) as broker:
+        assert has_everything(broker)
+    (used / broker_files.CLOCK.name).write_bytes(content)
+    with booted(used, YEAR_MS + 20 * MINUTE_MS) as broker:
+        assert has_everything(broker)
+    with booted(used, YEAR_MS + 23 * HOUR_MS):
+        (used / broker_files.EXPIRY_HOLD.name).unlink()
+    with booted(used, YEAR_MS + 24 * HOUR_MS) as broker:
+        broker.check_everything()
+        assert broker.start_offset("orders") == 1
 
 
 def test_the_hold_applies_on_a_full_disk(used):

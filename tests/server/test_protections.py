@@ -9,12 +9,12 @@ from unittest.mock import patch
 
 import pytest
 
+from barnabas.base.broker_files import PROTECTIONS_FILE
 from barnabas.cli.serve import settings_of
 from barnabas.cli.serve_options import parse_serve_options
 from barnabas.config.settings import SettingsError, load_settings
 from barnabas.protocol import messages as m
 from barnabas.server.broker import Broker, StartError
-from barnabas.storage.broker_files import PROTECTIONS_FILE
 from harness.batches import build_batch
 from harness.certificates import Certificates
 from harness.threaded_broker import ThreadedBroker

@@ -10,15 +10,12 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.admin_socket.group_statistics import encode_json
-from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT, META_PROPERTIES
+from barnabas.base.broker_files import Place, copied_by_name
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
 from barnabas.metadata.snapshots import list_snapshots
 from barnabas.storage.backup_links import HeldLog, Links, spare_bytes
-from barnabas.storage.broker_files import PROTECTIONS_FILE
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
-from barnabas.tiered import purges
-from barnabas.tiered import topics as tiered_topics
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
@@ -27,15 +24,6 @@ if TYPE_CHECKING:
 CLUSTER_PROCEDURE: Final = (
     "this node belongs to a cluster. Stop all brokers and then all controllers, and copy the directories of "
     'every node; see "Backup and restore" in the manual'
-)
-_ROOT_FILES: Final = (
-    META_PROPERTIES,
-    BOOTSTRAP_CHECKPOINT,
-    PROTECTIONS_FILE,
-    purges.FILE_NAME,
-    purges.CORRUPT_NAME,
-    tiered_topics.FILE_NAME,
-    tiered_topics.DELETIONS_FILE_NAME,
 )
 _CHECK_MS: Final = 100
 
@@ -115,7 +103,7 @@ class Hold:
             links.add(metadata.files, metadata.root, f"{metadata.log.path}/{name}", is_required=True)
         roots: dict[str, dict[str, str]] = {}
         for root in dict.fromkeys([*(one.path for one in services.logs.directories), metadata.root]):
-            for name in _ROOT_FILES:
+            for name in copied_by_name(Place.ROOT):
                 links.add(roots.setdefault(root, {}), root, f"{root}/{name}")
         head = {
             "time_s": services.clock.wall_ms() // 1000,

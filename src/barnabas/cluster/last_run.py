@@ -12,13 +12,14 @@ from dataclasses import asdict, dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.base.uuids import uuid_text
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import write_file_durably
 from barnabas.system.worker import RunBlocking, run_inline
 
-FILE_NAME: Final = ".barnabas-last-run"
+FILE_NAME: Final = broker_files.LAST_RUN.name
 
 
 class MetadataPosition(NamedTuple):

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from barnabas.base import broker_files
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid, uuid_from_text, uuid_text
 from barnabas.config.java_properties import parse_properties
@@ -29,16 +30,13 @@ from barnabas.metadata.snapshots import (
     write_snapshot_file,
 )
 from barnabas.protocol import messages
-from barnabas.storage.backup_marks import incomplete_reason, is_replaced_folder, read_mark
-from barnabas.storage.broker_files import CLOCK_FILE, KERBEROS_PAUSE_FILE, PROTECTIONS_FILE
+from barnabas.storage.backup_marks import incomplete_reason, read_mark
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
-from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.partition_directory import VOLUME_DIRECTORIES
-from barnabas.system.disk import Disk, write_file_durably
-from barnabas.system.reserve import FULL_MARKER, is_reserve_file
+from barnabas.system.disk import TEMPORARY_SUFFIX, Disk, write_file_durably
 
-META_PROPERTIES: Final = "meta.properties"
-BOOTSTRAP_CHECKPOINT: Final = "bootstrap.checkpoint"
+META_PROPERTIES: Final = broker_files.META_PROPERTIES.name
+BOOTSTRAP_CHECKPOINT: Final = broker_files.BOOTSTRAP_CHECKPOINT.name
 _ID_KEYS: Final = "broker.id", "node.id"
 """By the version of meta.properties."""
 _FILE_BYTES_MAX: Final = 64 * 1024
@@ -46,16 +44,6 @@ PLACEHOLDERS: Final = frozenset(
     {".gitkeep", ".keep", ".gitignore", ".DS_Store", "Thumbs.db", "desktop.ini", *VOLUME_DIRECTORIES}
 )
 """What file systems, version control and file managers leave in a folder that its user considers empty."""
-
-_OWN_FILES: Final = (
-    FULL_MARKER,
-    HOLD_FILE,
-    PROTECTIONS_FILE,
-    CLOCK_FILE,
-    KERBEROS_PAUSE_FILE,
-    KERBEROS_PAUSE_FILE + ".tmp",
-)
-_IGNORED_FILES: Final = PLACEHOLDERS | {".lock", META_PROPERTIES + ".tmp", *_OWN_FILES}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -389,7 +377,8 @@ def _check_empty(disk: Disk, path: str) -> None:
         raise MetadataError(f"{path} is not a directory")
     left_by_formatting = {BOOTSTRAP_ID.file_name, BOOTSTRAP_ID.file_name.replace(".checkpoint", PART_SUFFIX)}
     for name in disk.list_dir(path):
-        if name in _IGNORED_FILES or is_reserve_file(name) or is_replaced_folder(name):
+        kind = broker_files.kind_of(name.removesuffix(TEMPORARY_SUFFIX), broker_files.Place.ROOT)
+        if name in PLACEHOLDERS or (kind is not None and kind.precedes_format):
             continue
         if name == DIRECTORY_NAME and set(disk.list_dir(f"{path}/{name}")) <= left_by_formatting:
             continue

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from barnabas.base import broker_files
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
@@ -54,7 +55,7 @@ from barnabas.timing.steps import StepRunner, Steps, in_thread
 log = logging.getLogger(__name__)
 
 TOPIC: Final = "__cluster_metadata"
-DIRECTORY_NAME: Final = "__cluster_metadata-0"
+DIRECTORY_NAME: Final = broker_files.METADATA_LOG.name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,11 +12,12 @@ import os
 from dataclasses import dataclass
 from typing import Final
 
+from barnabas.base import broker_files
 from barnabas.base.uuids import NULL_UUID, uuid_text
 from barnabas.metadata.records import MetadataError
 from barnabas.system.disk import Disk, replace_file
 
-FILE_NAME: Final = "quorum-state"
+FILE_NAME: Final = broker_files.QUORUM_STATE.name
 FILE_BYTES_MAX: Final = 1024 * 1024
 
 

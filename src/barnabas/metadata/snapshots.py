@@ -13,6 +13,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.metadata.batches import LogRecord, build_control_batch, build_data_batches, read_records
 from barnabas.metadata.records import MetadataError, VersionedRecord
 from barnabas.protocol import messages
@@ -24,9 +25,9 @@ from barnabas.storage.swap_files import is_offset
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk
 
-SUFFIX: Final = ".checkpoint"
-PART_SUFFIX: Final = ".checkpoint.part"
-DELETED_SUFFIX: Final = ".checkpoint.deleted"
+SUFFIX: Final = broker_files.METADATA_SNAPSHOT.suffix
+PART_SUFFIX: Final = broker_files.PARTIAL_SNAPSHOT.suffix
+DELETED_SUFFIX: Final = broker_files.DELETED_SNAPSHOT.suffix
 _OFFSET_DIGITS: Final = 20
 _EPOCH_DIGITS: Final = 10
 _RECORDS_PER_BATCH: Final = 1024

@@ -9,6 +9,7 @@ import socket
 from contextlib import suppress
 from typing import Any
 
+from barnabas.base import broker_files
 from barnabas.base.errors import ProtocolError
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener import Listener, ListenError
@@ -16,7 +17,7 @@ from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.system import local_socket
 
-SOCKET_FILE = ".barnabas.sock"
+SOCKET_FILE = broker_files.SOCKET.name
 """Name of the socket in the first directory of `log.dirs`."""
 
 REQUEST_BYTES_MAX = 64 * 1024

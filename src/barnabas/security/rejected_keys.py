@@ -1,7 +1,7 @@
 """Stores which Kerberos keys the KDC has rejected, so that a restarted broker does not try them again.
 
-The file is JSON, with an entry for each principal and keytab. Deleting it only allows another attempt, so
-a file that cannot be read counts as empty.
+The file is JSON, with an entry for each principal and keytab. Deleting it allows another attempt. A corrupt
+one counts as a rejection at the time of its last change, because one more attempt could lock the account.
 """
 
 import json
@@ -11,7 +11,7 @@ import threading
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from barnabas.storage.broker_files import KERBEROS_PAUSE_FILE
+from barnabas.base import broker_files
 from barnabas.storage.checkpoints.directory_checkpoints import make_dirs_durably
 from barnabas.system.disk import OsDisk, write_file_durably
 
@@ -40,27 +40,37 @@ class RejectedKeys:
     """One user's entry in the file. No call raises an error."""
 
     def __init__(self, directory: str, user: str) -> None:
-        self.path = os.path.join(directory, KERBEROS_PAUSE_FILE)
+        self.path = os.path.join(directory, broker_files.KERBEROS_PAUSE.name)
         self._directory, self._user = directory, user
 
-    def _entries(self) -> dict[str, Any]:
+    def _entries(self) -> dict[str, Any] | None:
+        """Return the file's entries, or None if it cannot be read."""
+        if not os.path.exists(self.path):
+            return {}
         with suppress(OSError, ValueError, RecursionError), open(self.path, "rb") as file:
             if isinstance(entries := json.loads(file.read(_BYTES_MAX)), dict):
                 return entries
-        return {}
+        return None
 
-    def read(self) -> Rejection | None:
+    def read(self, keys: int) -> Rejection | None:
+        """Return the last rejection of the keys with this checksum, or None."""
+        entries = self._entries()
+        if entries is not None and self._user not in entries:
+            return None
         with suppress(KeyError, TypeError):
-            found = Rejection(**self._entries()[self._user])
+            found = Rejection(**(entries or {})[self._user])
             has_types = list(map(type, found)) == [int, int, int, str]
             if has_types and 0 <= found.rejected_s < 2**63 and 0 < found.rejections <= _REJECTIONS_MAX:
-                return found
+                return found if found.keys == keys else None
+        with suppress(OSError):
+            changed_s = int(os.path.getmtime(self.path))
+            return Rejection(keys, changed_s, 1, f"assumed, because {self.path} is corrupt")
         return None
 
     def write(self, rejection: Rejection | None) -> None:
         """Replace the entry, or with None remove it."""
         with _CHANGING:
-            entries = self._entries()
+            entries = self._entries() or {}
             if rejection is not None:
                 entries[self._user] = rejection._asdict()
             elif entries.pop(self._user, None) is None:

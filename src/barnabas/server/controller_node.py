@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any, Final
 
+from barnabas.base import broker_files
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.errors import ApiError
@@ -81,7 +82,7 @@ class ControllerNode:
         endpoint = endpoint or configs.controller_endpoint(settings)
         path = os.path.abspath(settings.text("metadata.log.dir") or settings.log_dirs[0])
         disk.make_dirs(path)
-        lock = disk.lock(f"{path}/.lock")
+        lock = disk.lock(f"{path}/{broker_files.LOCK.name}")
         if lock is None:
             raise MetadataError(f"{path} is in use by another process; stop it, or use another directory")
         with ExitStack() as opened:

@@ -6,13 +6,15 @@ last ran. The file is not updated while a step is held back, so a restart does n
 
 import errno
 import logging
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.base.timeline import HOLD_MS, LEAD_MS_MIN, Timeline
-from barnabas.storage.broker_files import CLOCK_FILE
+from barnabas.storage.expiry_hold_file import request_hold
 from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.worker import RunBlocking, run_inline
 
@@ -56,7 +58,8 @@ class DowntimeWatch:
     """Call `begin` before anything can expire, and then `check` periodically."""
 
     def __init__(self, root: str, *, disk: Disk, clock: Timeline, run_blocking: RunBlocking) -> None:
-        self._path = f"{root}/{CLOCK_FILE}"
+        self._path = f"{root}/{broker_files.CLOCK.name}"
+        self._root = root
         self._disk = disk
         self._clock = clock
         self._run_blocking = run_blocking
@@ -70,13 +73,29 @@ class DowntimeWatch:
         """
         now_ms = self._clock.wall_ms()
         last_ms = now_ms if last_record_ms < 0 else last_record_ms
-        with suppress(OSError, ValueError):
-            trusted_ms, seen_ms = map(int, bytes(read_entries(self._disk, self._path)).split())
-            self._stored = ClockReading(trusted_ms, seen_ms)
+        try:
+            self._stored = self._read()
+        except (OSError, ValueError) as error:
+            # The last record may have the time of the same wrong clock, so it cannot stand in alone.
+            _log.warning("cannot read %s, so a wrong clock could go unnoticed: %s", self._path, error)
+            with warning_on_failure(f"put expiry on hold in {self._root}"):
+                request_hold(self._disk, self._root)
         reading = (self._stored or ClockReading(last_ms, last_ms)).at_startup(now_ms)
         if reading.lead_ms:
             self._clock.note_lead(reading.lead_ms, reading.seen_ms, is_downtime=True)
         self._store(reading, run_inline)
+
+    def _read(self) -> ClockReading | None:
+        """Return the file's content, or None without a file. Raises OSError or ValueError."""
+        if not self._disk.exists(self._path):
+            return None
+        times = bytes(read_entries(self._disk, self._path)).split()
+        if len(times) != len(ClockReading._fields) or not all(map(bytes.isdigit, times)):
+            raise ValueError("it does not have two times")
+        reading = ClockReading(*map(int, times))
+        if reading.lead_ms and reading.lead_ms <= DOWNTIME_MS_MAX:
+            raise ValueError("its two times contradict each other")
+        return reading
 
     def check(self) -> None:
         now_ms = self._clock.wall_ms()
@@ -99,10 +118,10 @@ class DowntimeWatch:
         try:
             write_file_durably(self._disk, self._path, content)
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._disk.exists(self._path):
                 raise
             # This needs no new block. Without it, each startup on a full disk would begin a new hold.
-            with closing(self._disk.open(self._path, create=True)) as file:
+            with closing(self._disk.open(self._path)) as file:
                 file.write_at(0, [content])
                 file.truncate(len(content))
                 file.sync()

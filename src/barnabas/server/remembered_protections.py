@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
+from barnabas.base.broker_files import PROTECTIONS_FILE
 from barnabas.config.broker_checks import usable_configs
 from barnabas.config.definitions import BrokerConfigs, broker_definition
 from barnabas.config.environment import key_to_variable
@@ -27,7 +28,6 @@ from barnabas.config.settings import Settings
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.metadata.records import MetadataError
 from barnabas.server import protection_evidence
-from barnabas.storage.broker_files import PROTECTIONS_FILE
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.system.disk import Disk, write_file_durably
 

@@ -12,9 +12,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from barnabas.base import broker_files
 from barnabas.system.disk import Disk, write_file_durably
 
-FILE_NAME: Final = ".barnabas-unchecked-transactions"
+FILE_NAME: Final = broker_files.UNCHECKED_TRANSACTIONS.name
 
 _TEXT: Final = b"the next start looks for transactions that no coordinator knows\n"
 

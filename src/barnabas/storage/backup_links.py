@@ -9,14 +9,16 @@ Apache Kafka's. Their names are numbers, so that no recovery takes them for segm
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
+from barnabas.base.broker_files import Place, copied_by_name
 from barnabas.storage.log import Log
-from barnabas.storage.log_notes import SEGMENTS_FILE
 from barnabas.storage.partition_directory import delete_name
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
+
+_COPIED_BY_NAME: Final = copied_by_name(Place.PARTITION)
 
 
 def spare_bytes(total_bytes: int) -> int:
@@ -100,7 +102,8 @@ class HeldLog:
         if segment is self._segments[-1]:  # recovery rebuilds its indexes
             offsets = range(segment.base_offset, self._end.message_offset + 1)
             snapshots = [offset for offset in log.producers.snapshot_offsets if offset in offsets]
-            add(f"{log.path}/{SEGMENTS_FILE}")
+            for name in _COPIED_BY_NAME:
+                add(f"{log.path}/{name}")
         else:
             snapshots = [segment.base_offset]
             for path in segment.index_paths():

@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.protocol.checksum import crc32c
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import STRAY_SUFFIX, parse_name
 from barnabas.system.disk import Disk, read_once
 
-INCOMPLETE: Final = "INCOMPLETE_BACKUP"
+INCOMPLETE: Final = broker_files.INCOMPLETE_BACKUP.name
 """A directory, so that Apache Kafka refuses to start beside it too."""
 
 RESTORING_FILE: Final = f"{INCOMPLETE}/RESTORE"
@@ -21,13 +22,13 @@ RESTORING_FILE: Final = f"{INCOMPLETE}/RESTORE"
 REPLACED_TOPIC: Final = "__barnabas_replaced"
 """A restore keeps what it replaces in a `-stray` folder of this topic, which no broker serves or deletes."""
 
-MARK_FILE: Final = ".barnabas-backup"
+MARK_FILE: Final = broker_files.BACKUP_MARK.name
 """A `BackupMark` as JSON. It is a file, so Apache Kafka and earlier releases ignore it."""
 
-MARK_FILES: Final = (MARK_FILE, "barnabas-backup.json")
+MARK_FILES: Final = (MARK_FILE, broker_files.VISIBLE_BACKUP_MARK.name)
 """The mark has two copies. `cp BACKUP/*` omits the hidden one, and 0.10.0 reads and updates no other."""
 
-LAST_BACKUP_FILE: Final = ".barnabas-last-backup"
+LAST_BACKUP_FILE: Final = broker_files.LAST_BACKUP.name
 """Beside the metadata log: the moment that the last good backup shows, in decimal seconds since 1970."""
 
 _MARK_VERSION: Final = 1

@@ -11,9 +11,10 @@ from collections.abc import Mapping
 from contextlib import closing, suppress
 from typing import Final
 
+from barnabas.base import broker_files
 from barnabas.system.disk import Disk, write_file_durably
 
-HOLD_FILE: Final = "barnabas-expiry-hold"
+HOLD_FILE: Final = broker_files.EXPIRY_HOLD.name
 HOLD_MS: Final = 86_400_000
 WHOLE_BROKER: Final = ""
 """Stands in the place of a partition's name."""

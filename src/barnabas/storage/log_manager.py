@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from barnabas.base import broker_files
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
@@ -44,7 +45,7 @@ if TYPE_CHECKING:  # imported when compaction is first needed
 
 log = logging.getLogger(__name__)
 
-LOCK_FILE = ".lock"
+LOCK_FILE = broker_files.LOCK.name
 _STARTUP_BYTES_RANGE = 2 * 1024 * 1024, 1024 * 1024 * 1024
 """A volume is full if less than 1% is free, within this range. Rebuilt indexes take less than that."""
 

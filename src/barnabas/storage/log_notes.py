@@ -11,22 +11,24 @@ from contextlib import closing, suppress
 from struct import Struct
 from typing import NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.protocol.checksum import crc32c
 from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.log_damage import WHOLE_LOG
 from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.segment import TRANSACTION_INDEX_SUFFIX, LogSegment
 from barnabas.system.disk import Disk, DiskFile, rewrite
 
 PREFIX = ".barnabas-"
-SYNCED_FILE = PREFIX + "synced"
-SEGMENTS_FILE = PREFIX + "segments"
-SUSPECT_FILE = PREFIX + "suspect"
+SYNCED_FILE = broker_files.SYNCED.name
+SEGMENTS_FILE = broker_files.SEGMENT_NOTES.name
+SUSPECT_FILE = broker_files.SUSPECT.name
 """The log is damaged, or its derived files are being rebuilt, so startup must scan all of it."""
-DAMAGED_FILE = PREFIX + "damaged"
+DAMAGED_FILE = broker_files.DAMAGED.name
 """The places of the findings that are not repaired yet, so that the next run looks there again."""
-MISSING_START_FILE = PREFIX + "missing-start"
+MISSING_START_FILE = broker_files.MISSING_START.name
 """The offsets of first segments that were gone without a deletion; see `loading/missing_start.py`."""
-COPYING_FILE = PREFIX + "copying"
+COPYING_FILE = broker_files.COPYING.name
 """The replica was emptied or has lost its end, and must not be elected before it has caught up."""
 CLEAN, UNCOMPACTED, UNTIERED = "clean", "uncompacted", "untiered"
 RESTORED = "restored"
@@ -216,8 +218,14 @@ def write_findings(disk: Disk, directory: str, places: Sequence[tuple[int, int]]
 
 
 def read_findings(disk: Disk, directory: str) -> list[tuple[int, int]]:
-    found = re.findall(rb"(-?[0-9]{1,19}):(-1|[0-9]{1,10})", _read(disk, f"{directory}/{DAMAGED_FILE}"))
-    return [(int(base_offset), int(position)) for base_offset, position in found]
+    """Return the places in DAMAGED_FILE, and WHOLE_LOG if any cannot be read. Raises OSError."""
+    try:
+        words = bytes(read_entries(disk, f"{directory}/{DAMAGED_FILE}")).split()
+    except FileNotFoundError:
+        return []
+    found = [re.fullmatch(rb"(-?[0-9]{1,19}):(-1|[0-9]{1,10})", word) for word in words]
+    places = [(int(one[1]), int(one[2])) for one in found if one]
+    return places if found and all(found) else [*places, WHOLE_LOG]
 
 
 def write_missing_start(disk: Disk, directory: str, offsets: range) -> None:

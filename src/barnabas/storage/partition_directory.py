@@ -4,11 +4,12 @@ Deletion starts with a rename. That frees the name at once, and after a crash th
 directory may be removed.
 """
 
+from barnabas.base import broker_files
 from barnabas.storage.topic_partition import TopicPartition
 
-DELETE_SUFFIX = "-delete"
-STRAY_SUFFIX = "-stray"
-FUTURE_SUFFIX = "-future"
+DELETE_SUFFIX = broker_files.DELETED_LOG.suffix
+STRAY_SUFFIX = broker_files.STRAY_LOG.suffix
+FUTURE_SUFFIX = broker_files.FUTURE_LOG.suffix
 FSCK_DIRECTORY = "lost+found"
 VOLUME_DIRECTORIES = frozenset((FSCK_DIRECTORY, ".snapshot", ".snapshots", ".zfs", ".velero"))
 """What file systems and backup tools put at the top of a volume. Most cannot be moved or deleted."""

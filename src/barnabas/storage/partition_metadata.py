@@ -4,10 +4,11 @@ It is synced before the first append, so that a later topic of the same name can
 14). Whoever appends first waits for `Log.store_topic_id`, which makes the two syncs on a worker thread.
 """
 
+from barnabas.base import broker_files
 from barnabas.base.uuids import uuid_from_text, uuid_text
 from barnabas.system.disk import Disk, write_file_durably
 
-FILE_NAME = "partition.metadata"
+FILE_NAME = broker_files.PARTITION_METADATA.name
 _VERSION = "0"
 _HEAD = b"version: 0\ntopic_id: "
 _UUID_CHARS = 22

@@ -9,9 +9,10 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from itertools import count
 
+from barnabas.base import broker_files
 from barnabas.system.disk import Disk, DiskFile
 
-SUFFIX = ".quarantine"
+SUFFIX = broker_files.QUARANTINED.suffix
 _PIECE_BYTES = 1024 * 1024
 
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
+from barnabas.base import broker_files
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import HEADER_BYTES
@@ -32,10 +33,10 @@ from barnabas.system.disk import Buffer, Disk, is_replaced, open_descriptor
 from barnabas.system.region import LeasedFile
 from barnabas.system.verified_bytes import Span, VerifiedBytes
 
-LOG_SUFFIX = ".log"
-INDEX_SUFFIX = ".index"
-TIME_INDEX_SUFFIX = ".timeindex"
-TRANSACTION_INDEX_SUFFIX = ".txnindex"
+LOG_SUFFIX = broker_files.SEGMENT.suffix
+INDEX_SUFFIX = broker_files.OFFSET_INDEX.suffix
+TIME_INDEX_SUFFIX = broker_files.TIME_INDEX.suffix
+TRANSACTION_INDEX_SUFFIX = broker_files.TRANSACTION_INDEX.suffix
 SEGMENT_SUFFIXES = (LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 
 RELATIVE_OFFSET_MAX = batch_scan.RELATIVE_OFFSET_MAX

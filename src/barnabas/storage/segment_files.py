@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable, Sequence
 
+from barnabas.base import broker_files
 from barnabas.system.disk import Disk
 
-DELETED_SUFFIX = ".deleted"
+DELETED_SUFFIX = broker_files.DELETED.suffix
 
 
 def sync_files(disk: Disk, paths: Iterable[str]) -> None:

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, cast
 
+from barnabas.base import broker_files
 from barnabas.base.errors import DecodeError
 from barnabas.protocol.record_batch import parse_header, parse_records
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
@@ -27,8 +28,8 @@ from barnabas.storage.segment_files import DELETED_SUFFIX
 from barnabas.storage.verifier import NO_LIMIT, Verifier
 from barnabas.system.disk import TEMPORARY_SUFFIX, Disk, DiskFile
 
-CLEANED_SUFFIX = ".cleaned"
-SWAP_SUFFIX = ".swap"
+CLEANED_SUFFIX = broker_files.CLEANED.suffix
+SWAP_SUFFIX = broker_files.SWAP.suffix
 LEFT_BY_SWAPS = (DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)
 """The temporary suffixes of deletion and compaction."""
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from typing import Protocol
 
+from barnabas.base import broker_files
 from barnabas.system import file_calls
 from barnabas.system.descriptors import SHORTAGES, TABLE, Descriptor, FileEntry, retrying
 from barnabas.system.features import HAS_VECTORED_IO, O_BINARY, O_NONBLOCK, REFUSED, RWF_NOWAIT, read_nowait
@@ -25,7 +26,7 @@ Buffer = bytes | bytearray | memoryview
 
 _IOV_MAX = 1024
 _REWRITE_BYTES = 1 << 20
-TEMPORARY_SUFFIX = ".tmp"
+TEMPORARY_SUFFIX = broker_files.TEMPORARY.suffix
 
 
 _lent = threading.local()

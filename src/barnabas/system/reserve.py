@@ -11,12 +11,13 @@ import os
 from contextlib import suppress
 from typing import BinaryIO, Final, NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.system import file_calls
 from barnabas.system.features import REFUSED
 from barnabas.system.modes import closed_opener
 
-FILE_NAME: Final = ".barnabas-reserve"
-FULL_MARKER: Final = ".barnabas-disk-full"
+FILE_NAME: Final = broker_files.RESERVE.name
+FULL_MARKER: Final = broker_files.DISK_FULL.name
 """Exists while the reserve is given up. Without it, a restart would let producers take the freed room."""
 
 UNLIMITED: Final = 2**62

@@ -19,10 +19,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.base import broker_files
+
 if TYPE_CHECKING:
     from barnabas.system.disk import Disk, DiskFile
 
-UNLINKED_PREFIX: Final = ".barnabas-unlinked-"
+UNLINKED_PREFIX: Final = broker_files.UNLINKED.name.removesuffix("<id>")
 """Of a deleted file that was still open. It is in the log directory, where Apache Kafka ignores files."""
 
 _SHARING_WAIT_S: Final = 5.0

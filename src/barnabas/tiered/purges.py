@@ -9,6 +9,7 @@ import logging
 import os
 from collections.abc import Callable, Container, Iterable
 
+from barnabas.base import broker_files
 from barnabas.base.uuids import uuid_from_text, uuid_text
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError, read_lines, write_lines
 from barnabas.storage.log import Log
@@ -17,8 +18,8 @@ from barnabas.system.worker import RunBlocking
 
 _log = logging.getLogger(__name__)
 
-FILE_NAME = "tiered-purges-checkpoint"
-CORRUPT_NAME = f"{FILE_NAME}.corrupt"
+FILE_NAME = broker_files.TIERED_PURGES.name
+CORRUPT_NAME = broker_files.CORRUPT_TIERED_PURGES.name
 """Stands for a corrupt or missing file that a broker has replaced. The new one may lack purges."""
 
 

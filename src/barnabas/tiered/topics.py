@@ -7,6 +7,7 @@ first. A topic that is merely unknown proves nothing: the controller may have be
 import logging
 from functools import partial
 
+from barnabas.base import broker_files
 from barnabas.base.uuids import uuid_from_text, uuid_text
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError, read_lines, write_lines
 from barnabas.system.disk import Disk
@@ -17,8 +18,8 @@ from barnabas.timing.steps import Steps, in_thread
 
 _log = logging.getLogger(__name__)
 
-FILE_NAME = "tiered-topics-checkpoint"
-DELETIONS_FILE_NAME = "tiered-deletions-checkpoint"
+FILE_NAME = broker_files.TIERED_TOPICS.name
+DELETIONS_FILE_NAME = broker_files.TIERED_DELETIONS.name
 
 
 class TieredTopics:

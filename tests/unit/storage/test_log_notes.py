@@ -5,7 +5,11 @@ from itertools import pairwise
 import pytest
 
 from barnabas.storage import log_notes
+from barnabas.storage.log_damage import WHOLE_LOG
+from barnabas.system.disk import write_file_durably
 from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness
+from tests.support.log_manager_setup import LogManagerHarness
+from tests.support.repair_setup import repair
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])
@@ -37,3 +41,19 @@ def test_a_note_stays_while_recovery_could_find_the_deleted_file():
             machine.manager.registry.deletions.run(machine.clock.monotonic_ms() + 60_000)
     notes = log_notes.read_segments(machine.disk, log.path)
     assert [note.base_offset for note in notes] == list(range(49, 64))
+
+
+@pytest.mark.parametrize("content", [b"", b"\0" * 8, b"0;61", b"0:61 \xb0:99"])
+def test_a_log_with_a_corrupt_list_of_findings_is_damaged_until_it_is_read_again(content):
+    machine = LogManagerHarness()
+    manager = machine.start()
+    path = machine.log(manager, batches=3).path
+    manager.shutdown()
+    write_file_durably(machine.disk, f"{path}/{log_notes.DAMAGED_FILE}", content)
+    manager = machine.start()
+    log = manager.registry.get("t", 0)
+    assert WHOLE_LOG in log.damage_record().findings
+    assert log.damage_record().may_refuse_reads
+    repair(machine, manager)
+    assert not manager.registry.damaged.reasons()
+    assert not machine.disk.exists(f"{path}/{log_notes.DAMAGED_FILE}")

@@ -6,6 +6,7 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from barnabas.base.broker_files import KINDS
 from barnabas.base.errors import ApiError
 from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
 from barnabas.metadata.records import MetadataError
@@ -15,7 +16,6 @@ from barnabas.operations.offline.doctor.directory import RootReport
 from barnabas.operations.offline.doctor.examination import Examination, examine_locked
 from barnabas.operations.offline.doctor.findings import Severity
 from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark, is_listable, read_mark
-from barnabas.storage.broker_files import PROTECTIONS_FILE
 from barnabas.storage.expiry_hold_file import HOLD_ALL, HOLD_FILE
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.partition_directory import parse_name
@@ -70,11 +70,8 @@ def list_files(disk: Disk, copy: Copy) -> None:
     mark, prefix = read_mark(disk, copy.path), f"{copy.path}/"
     assert mark is not None
     written = {path.removeprefix(prefix): one for path, one in copy.destination.written.items()}
-    files = {
-        name: one
-        for name, one in written.items()
-        if is_listable(name) and name not in (HOLD_FILE, PROTECTIONS_FILE, *MARK_FILES)
-    }
+    unlisted = {kind.name for kind in KINDS if not kind.is_listed}
+    files = {name: one for name, one in written.items() if is_listable(name) and name not in unlisted}
     for name in MARK_FILES:
         with closing(disk.open(prefix + name)) as file:
             rewrite(file, replace(mark, files=files).encode())

@@ -4,34 +4,25 @@ import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from typing import Final
 
 from barnabas.admin_socket.local_backup import CLUSTER_PROCEDURE
+from barnabas.base.broker_files import Backup, Place, kind_of
 from barnabas.base.uuids import uuid_text
 from barnabas.controller.directory_changes import directory_of
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
-from barnabas.net.local_listener import SOCKET_FILE
 from barnabas.operations.backup.source import BackupError, Directory, Files, FileStart, Source
 from barnabas.operations.offline.doctor.backup_mark import compare_mark, listed_files
 from barnabas.operations.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.operations.offline.doctor.directory import OFFSET_FILES
 from barnabas.operations.offline.doctor.findings import Severity
-from barnabas.storage.backup_marks import LAST_BACKUP_FILE, MARK_FILE
-from barnabas.storage.broker_files import CLOCK_FILE
+from barnabas.storage.backup_marks import MARK_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
-from barnabas.storage.expiry_hold_file import HOLD_FILE
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_directory import parse_future_name, parse_name
-from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.file_calls import create_for_directory_owner, literal
-from barnabas.system.reserve import FULL_MARKER, is_reserve_file
-
-_NOT_COPIED: Final = frozenset(
-    (SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, HOLD_FILE, CLOCK_FILE, *OFFSET_FILES)
-)
 
 
 @contextmanager
@@ -125,26 +116,26 @@ def _require_whole(cluster: Cluster) -> None:
 
 
 def _describe(disk: Disk, root: str) -> Directory:
-    directory = Directory(path=root, files=_files_in(root))
+    directory = Directory(path=root, files=_files_in(root, Place.ROOT))
     for name in OFFSET_FILES:
         if (offsets := read_if_there(LogDirectory(disk, root), name)) is not None:
             directory.checkpoints[name] = offsets
     for name in disk.list_dir(root):
         if (parse_name(name) or parse_future_name(name)) and disk.is_dir(f"{root}/{name}"):
-            directory.logs[name] = _files_in(f"{root}/{name}")
+            directory.logs[name] = _files_in(f"{root}/{name}", Place.ANY_LOG)
     return directory
 
 
-def _files_in(path: str) -> Files:
-    """List the files that startup reads. Those that are `.deleted` or `.swap` are its evidence of a crash."""
+def _files_in(path: str, place: Place) -> Files:
+    """List the files to copy, also unknown ones. `.deleted` and `.swap` files are evidence of a crash."""
     files: Files = {}
     with os.scandir(literal(path)) as entries:
         for entry in entries:
-            name = entry.name
-            if name in _NOT_COPIED or is_reserve_file(name) or name.endswith(QUARANTINE_SUFFIX):
+            if not entry.is_file():
                 continue
-            if entry.is_file():
-                files[name] = FileStart(f"{path}/{name}", entry.stat().st_size)
+            kind = kind_of(entry.name, place)
+            if kind is None or kind.backup not in (Backup.NEVER, Backup.REWRITTEN):
+                files[entry.name] = FileStart(f"{path}/{entry.name}", entry.stat().st_size)
     return files
 
 

@@ -12,6 +12,7 @@ import tempfile
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
+from barnabas.base.broker_files import Place, kind_of
 from barnabas.metadata.formatting import META_PROPERTIES, PLACEHOLDERS
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.operations.backup.source import BackupError
@@ -88,13 +89,9 @@ class Target:
 
     def _entries(self) -> list[str]:
         """Return the names that a restore replaces."""
-        return [
-            name
-            for name in self._disk.list_dir(self.path)
-            if name not in (LOCK_FILE, INCOMPLETE, _STAGING, *PLACEHOLDERS)
-            and not is_reserve_file(name)
-            and not is_replaced_folder(name)
-        ]
+        kinds = {name: kind_of(name, Place.ROOT) for name in self._disk.list_dir(self.path)}
+        kept = PLACEHOLDERS | {name for name, kind in kinds.items() if kind and kind.survives_restore}
+        return [name for name in kinds if name not in kept]
 
     def replaced_folders(self) -> list[str]:
         return [f"{self.path}/{name}" for name in self._disk.list_dir(self.path) if is_replaced_folder(name)]

@@ -14,6 +14,7 @@ from __future__ import annotations
 from contextlib import closing
 from typing import Final
 
+from barnabas.base import broker_files
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid
@@ -41,7 +42,7 @@ from barnabas.storage.partition_directory import stray_name
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 
-_PENDING: Final = "conversion-pending"
+_PENDING: Final = broker_files.PENDING_CONVERSION.name
 
 
 def convert(

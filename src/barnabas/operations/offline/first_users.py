@@ -4,6 +4,7 @@ import os
 from collections.abc import Sequence
 from contextlib import closing
 
+from barnabas.base import broker_files
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.config.settings import Settings
@@ -48,7 +49,7 @@ def add_first_user(settings: Settings, credentials: Sequence[messages.UserScramC
         now_ms=now_ms,
         cluster_id=settings.cluster_id,
     )
-    lock = disk.lock(f"{root}/.lock")
+    lock = disk.lock(f"{root}/{broker_files.LOCK.name}")
     if lock is None:
         raise MetadataError(f"{root} is in use by another process; stop its broker first")
     with closing(lock):

@@ -321,8 +321,9 @@ class TicketOwner:
 
     def _resume_pause(self, keytab: str) -> None:
         """Take over an earlier process's rejections of these keys. Raise AuthenticationError in its pause."""
-        earlier = self._stored.read() if self._stored and not self._rejections else None
-        if earlier is not None and earlier.keys == checksum_of(self._tried_keys):
+        if self._stored is None or self._rejections:
+            return
+        if earlier := self._stored.read(checksum_of(self._tried_keys)):
             self._rejections = earlier.rejections
             left_s = self._pause_s() - max(0, time.time() - earlier.rejected_s)
             if left_s > 0:

@@ -6,6 +6,7 @@ caller decides what that means.
 
 from collections.abc import Iterable, Mapping
 
+from barnabas.base import broker_files
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, write_file_durably
 
@@ -13,12 +14,12 @@ _VERSION = "0"
 _BYTES_MAX = 64 * 1024 * 1024
 """Enough for 200,000 partitions with the longest topic names."""
 
-RECOVERY_POINT_FILE = "recovery-point-offset-checkpoint"
-LOG_START_OFFSET_FILE = "log-start-offset-checkpoint"
-HIGH_WATERMARK_FILE = "replication-offset-checkpoint"
-CLEANER_OFFSET_FILE = "cleaner-offset-checkpoint"
+RECOVERY_POINT_FILE = broker_files.RECOVERY_POINTS.name
+LOG_START_OFFSET_FILE = broker_files.LOG_START_OFFSETS.name
+HIGH_WATERMARK_FILE = broker_files.HIGH_WATERMARKS.name
+CLEANER_OFFSET_FILE = broker_files.CLEANER_OFFSETS.name
 OFFSET_MAX = 2**63 - 1
-LEADER_EPOCH_FILE = "leader-epoch-checkpoint"
+LEADER_EPOCH_FILE = broker_files.LEADER_EPOCHS.name
 
 
 class OpenPoint(int):

@@ -10,6 +10,7 @@ import os
 from collections.abc import Mapping
 from contextlib import closing
 
+from barnabas.base import broker_files
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
@@ -18,7 +19,7 @@ from barnabas.system.disk import Disk, write_file_durably
 
 log = logging.getLogger(__name__)
 
-CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
+CLEAN_SHUTDOWN_FILE = broker_files.CLEAN_SHUTDOWN.name
 
 
 def read(directory: LogDirectory, name: str) -> dict[TopicPartition, int]:

@@ -49,7 +49,7 @@ from barnabas.storage.loading.trust import Trust
 from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, State, Verdict, judge
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
-from barnabas.storage.log_damage import HOLE
+from barnabas.storage.log_damage import HOLE, WHOLE_LOG
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.old_formats import begins_with_old, confirmed_start, remove_deleted
@@ -633,16 +633,7 @@ class OpeningLog:
         places = log_notes.read_findings(self._disk, self.path)
         if self.keeps_start and self._missing_start.stop > opened.log_start_offset:
             places.append((self._segments.first.base_offset, HOLE))
-        opened.set_findings(
-            {
-                (base, position): (
-                    f"offsets from {base} on are missing before its first segment"
-                    if position == HOLE
-                    else f"the last run found corruption at byte {position} of segment {base}"
-                )
-                for base, position in places
-            }
-        )
+        opened.set_findings({place: _recalled_reason(*place) for place in places})
 
     def _cut(self, last: LogSegment | None, position: int, reason: str, level: int = logging.WARNING) -> None:
         """Quarantine all that follows `position` in `last`, newest first, so that a crash leaves no gap."""
@@ -750,3 +741,11 @@ def _later_text(later: Sequence[LogSegment]) -> str:
     if len(later) > 1:
         names = f"{len(later)} segments from {later[0].base_offset} to {later[-1].base_offset}"
     return f", and all of {names} ({sum(other.size for other in later)} bytes)"
+
+
+def _recalled_reason(base: int, position: int) -> str:
+    if position == HOLE:
+        return f"offsets from {base} on are missing before its first segment"
+    if (base, position) == WHOLE_LOG:
+        return "the last run found corruption at an unknown place"
+    return f"the last run found corruption at byte {position} of segment {base}"

@@ -12,14 +12,16 @@ a sync. Appends continue, and are copied without a sync. Any other change of the
 
 import errno
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.base.errors import ApiError
 from barnabas.storage.checkpoints import checkpoint_file
+from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_moves.copy_step import CopyStep, SourceReadError
-from barnabas.storage.log_notes import COPYING_FILE, DAMAGED_FILE, SUSPECT_FILE
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import write_topic_id
@@ -40,6 +42,12 @@ UNSYNCED_FILES_MAX = 16
 
 SYNC_EVERY_BYTES = 64 * 1024 * 1024
 """Keeps a large copy from filling the page cache with dirty pages."""
+
+_COPIED_ENDINGS = tuple(
+    kind.suffix
+    for kind in broker_files.kinds_in(broker_files.Place.PARTITION)
+    if kind.move is broker_files.Move.COPIED
+)
 
 
 class _SyncPoint(NamedTuple):
@@ -62,6 +70,7 @@ class FutureLog:
         "_cuts",
         "_is_new",
         "_limit_doublings",
+        "_notes",
         "_reached",
         "_repairs",
         "_snapshots",
@@ -83,6 +92,7 @@ class FutureLog:
         self._copied: dict[LogSegment, int] = {}  # bytes copied per segment
         self._whole: set[LogSegment] = set()  # sealed and fully copied
         self._snapshots: set[int] = set()
+        self._notes: dict[str, bytes | None] = {}  # the content by name; None for a quarantine file
         self._unsynced: dict[str, None] = {}
         self._unsynced_bytes = 0
         self._cuts, self._repairs = source.durability.cuts, source.repair_count
@@ -156,7 +166,7 @@ class FutureLog:
             step.sync_dir(self.directory.path)
             return True
         self._remove_stale_copies(step)
-        if self._copy_quarantine(step):
+        if self._copy_notes(step):
             self.drop_sync_point()
         elif not step.is_empty:
             self.drop_sync_point()
@@ -310,20 +320,39 @@ class FutureLog:
             self._unsynced[target] = None
         self._copied[segment] = end
 
-    def _copy_quarantine(self, step: CopyStep) -> bool:
-        """Add the next quarantine file or marker that the copy lacks; return whether there was one."""
-        disk = self.directory.disk
-        for name in disk.list_dir(self.source.path):
+    def _copy_notes(self, step: CopyStep) -> bool:
+        """Add the next note or quarantine file that is new, changed or gone; return whether there was one."""
+        disk, notes = self.directory.disk, self._read_notes()
+        for name in sorted(self._notes.keys() - notes.keys()):
+            step.remove([f"{self.path}/{name}"])
+            del self._notes[name]
+            return True
+        for name, content in notes.items():
+            if name in self._notes and self._notes[name] == content:
+                continue
             target = f"{self.path}/{name}"
-            if name.endswith(
-                (QUARANTINE_SUFFIX, SUSPECT_FILE, DAMAGED_FILE, COPYING_FILE)
-            ) and not disk.exists(target):
+            if content is None:
                 leased = LeasedFile(disk.open_readonly(f"{self.source.path}/{name}"))
                 step.copy_range(leased, 0, leased.file.size(), target)
                 leased.release()
-                step.sync([target])
-                return True
+            else:
+                step.write(target, content)
+            step.sync([target])
+            self._notes[name] = content
+            return True
         return False
+
+    def _read_notes(self) -> dict[str, bytes | None]:
+        """Return the log's notes, which can change, and the names of its quarantine files, which cannot."""
+        disk, path = self.directory.disk, self.source.path
+        notes: dict[str, bytes | None] = {}
+        for name in disk.list_dir(path):
+            if name.endswith(QUARANTINE_SUFFIX):
+                notes[name] = None
+            elif name.endswith(_COPIED_ENDINGS):
+                with suppress(FileNotFoundError):  # a worker thread has just deleted it
+                    notes[name] = bytes(read_entries(disk, f"{path}/{name}"))
+        return notes
 
     def _copy_indexes(self, step: CopyStep, segment: LogSegment) -> None:
         sources = segment.index_paths()

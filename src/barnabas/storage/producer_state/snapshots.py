@@ -12,11 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from struct import Struct
 from typing import NamedTuple
 
+from barnabas.base import broker_files
 from barnabas.protocol.checksum import crc32c
 
 VERSION = 1
-SUFFIX = ".snapshot"
-BATCHES_SUFFIX = ".batches"
+SUFFIX = broker_files.PRODUCER_SNAPSHOT.suffix
+BATCHES_SUFFIX = broker_files.PRODUCER_BATCHES.suffix
 _HEADER = Struct(">hI")
 _COUNT = Struct(">i")
 _ENTRY = Struct(">qhiqiqiq")

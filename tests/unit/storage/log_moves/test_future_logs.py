@@ -10,9 +10,11 @@ from typing import Any
 
 import pytest
 
+from barnabas.base.broker_files import KINDS, Move
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
 from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.loading import directory_check
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -24,6 +26,7 @@ from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.retention import Retention
 from barnabas.storage.scrub import Scrub
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.disk import write_file_durably
 from barnabas.system.worker import run_inline
 from barnabas.timing.steps import StepRunner
 from harness.sim.clock import ManualClock
@@ -182,6 +185,32 @@ def test_a_moved_log_keeps_its_records_epochs_and_producers() -> None:
     assert list(again.leader_epochs.entries) == epochs
     assert again.topic_id == TOPIC_ID
     assert set(again.producers.producers) == set(producers) == {7}
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_move_ends_with_the_logs_notes_as_they_are_at_the_switch(seed: int) -> None:
+    choose, machine = random.Random(seed), MoveHarness()
+    disk, log = machine.disk, machine.log(7)
+    names = [kind.name for kind in KINDS if kind.move is Move.COPIED and kind.has_fixed_name]
+    assert ".barnabas-missing-start" in names
+    notes = dict.fromkeys([*names, f"{0:020d}.log.1.quarantine"], b"first")
+    for name, content in notes.items():
+        write_file_durably(disk, f"/a/t-0/{name}", content)
+    machine.move(log)
+    for _ in range(choose.randrange(40)):
+        if log.directory.path == "/a" and choose.random() < 0.3:
+            name = choose.choice(names)
+            if name in notes and choose.random() < 0.5:
+                disk.unlink(f"/a/t-0/{name}")
+                del notes[name]
+            else:
+                notes[name] = choose.randbytes(choose.randrange(8))
+                write_file_durably(disk, f"/a/t-0/{name}", notes[name])
+        if machine.due:
+            machine.step()
+    machine.run()
+    moved = [name for name in disk.list_dir("/b/t-0") if name in names or name.endswith(".quarantine")]
+    assert {name: bytes(read_entries(disk, f"/b/t-0/{name}")) for name in moved} == notes
 
 
 def test_the_copy_uses_kafkas_directory_names_and_has_identical_files() -> None:

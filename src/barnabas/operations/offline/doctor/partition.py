@@ -7,12 +7,13 @@ The batches are read once. Indexes, producers and leader epochs are compared dur
 bounded by the index files of one segment and the producers of one partition.
 """
 
-import re
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
+from barnabas.base import broker_files
+from barnabas.base.broker_files import Place, kind_of
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.base.uuids import uuid_text
 from barnabas.metadata.log_replay import known_end as metadata_known_end
@@ -37,7 +38,6 @@ from barnabas.operations.offline.doctor.lost_markers import LostMarkers
 from barnabas.operations.offline.doctor.metadata_files import check_metadata_files
 from barnabas.operations.offline.doctor.overlaps import without_repair_if_overlapped
 from barnabas.operations.offline.doctor.producers import ProducerTracker
-from barnabas.operations.offline.doctor.rewriting import REBUILD_MARKER
 from barnabas.operations.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
 from barnabas.storage import log_notes, quarantine
@@ -94,16 +94,6 @@ from barnabas.system.disk import Disk
 EVERYTHING = 2**63 - 1
 METADATA_TOPIC = "__cluster_metadata"
 QUARANTINE = "quarantine"
-_NOTES = (
-    log_notes.SYNCED_FILE,
-    log_notes.SEGMENTS_FILE,
-    log_notes.COPYING_FILE,
-    log_notes.DAMAGED_FILE,
-    log_notes.MISSING_START_FILE,
-)
-_METADATA_FILES = re.compile(
-    r"\d{20}-\d{10}\.checkpoint(\.part|\.deleted)?|bootstrap\.checkpoint|quorum-state"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -199,22 +189,17 @@ def _report_files(target: PartitionToExamine, report: PartitionReport, survey: D
         report.add(_leftover(target, name, "belongs to no segment"))
     for name in filter(is_left_by_restore, survey.files.leftovers):
         report.add(_leftover(target, name, "is left from an interrupted write; startup deletes it"))
+    place = Place.METADATA_LOG if target.topic == METADATA_TOPIC else Place.PARTITION
     for name in survey.files.others:
-        stem, dot, ending = name.partition(".")
-        is_expected = (
-            name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX, *_NOTES)
-            or name.endswith((*LEFT_BY_SWAPS, quarantine.SUFFIX))
-            or (target.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name))
-        )
-        if is_expected:
-            continue
-        if name in (REBUILD_MARKER, log_notes.SUSPECT_FILE):
+        _, dot, ending = name.partition(".")
+        kind = kind_of(name, place)
+        if kind in (broker_files.REBUILD_MARKER, broker_files.SUSPECT):
             cause = "the broker found damage, or a repair was interrupted, so derived files may be wrong"
             report.add(derived("leftover", f"{target.path}/{name}", cause))
         elif dot + ending in SEGMENT_SUFFIXES:
             cause = "is named like a segment, but without 20 digits: Apache Kafka cannot load this log"
             report.add(at_startup("unknown-name", f"{target.path}/{name}", cause, Fix.SET_ASIDE))
-        else:
+        elif kind in (None, broker_files.TEMPORARY, broker_files.REWRITTEN):
             report.add(_leftover(target, name, "is not a partition file; brokers ignore it"))
 
 
@@ -230,7 +215,7 @@ def _report_swaps(target: PartitionToExamine, report: PartitionReport, survey: D
         report.add(damage("log", f"{target.path}/{name}", cause))
         return
     left = [name for name in survey.listed if name.endswith(LEFT_BY_SWAPS)]
-    if count := sum(not _METADATA_FILES.fullmatch(name) for name in left):
+    if count := sum(kind_of(name, Place.ANY_LOG) is not broker_files.DELETED_SNAPSHOT for name in left):
         cause = f"{count} files are left over from deletion or compaction; startup cleans them up"
         report.add(note("leftover", target.path, cause))
     for final, name in survey.swaps.renamed.items():

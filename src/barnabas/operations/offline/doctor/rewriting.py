@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 
+from barnabas.base import broker_files
 from barnabas.operations.offline.doctor.findings import Finding
 from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import parse_header
@@ -16,8 +17,8 @@ from barnabas.storage.batch_repair import Patch
 from barnabas.storage.quarantine import quarantine
 from barnabas.system.disk import Disk, DiskFile
 
-TEMPORARY_SUFFIX = ".doctor"
-REBUILD_MARKER = "rebuild" + TEMPORARY_SUFFIX
+TEMPORARY_SUFFIX = broker_files.REWRITTEN.suffix
+REBUILD_MARKER = broker_files.REBUILD_MARKER.name
 """Marks an interrupted repair of release 0.4.0. Today's is `log_notes.SUSPECT_FILE`."""
 _PIECE_BYTES = 4 * 1024 * 1024
 _DELTA_MAX = 2**31 - 1
