@@ -50,7 +50,7 @@ def test_a_standalone_broker_its_backups_and_its_repairs_leave_only_declared_fil
     with (data / f"plain-0/{2:020d}.log").open("r+b") as file:
         file.seek(100)
         file.write(b"corrupt")
-    assert "plain-0" in run("doctor", data, "--repair", "drop-batches", "--yes").stdout
+    assert "plain-0" in run("doctor", data, "--repair", "drop-batches").stdout
     assert list(data.glob("plain-0/*.quarantine"))
     assert_declared(data, tmp_path / "stopped")
     assert run("restore", tmp_path / "running", data).returncode == 0

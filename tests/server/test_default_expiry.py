@@ -269,15 +269,15 @@ def test_without_the_file_the_last_metadata_record_tells_the_downtime(used):
 
 
 @pytest.mark.parametrize("content", [b"", b"\0" * 28, b"12 x\n", b"9900000000000 1700000000000\n"])
-def test_a_corrupt_file_holds_expiry_although_the_last_record_has_the_wrong_time_too(used, content):
+def test_a_corrupt_file_holds_expiry_although_the_last_record_has_the_wrong_time_too(used, content, caplog):
     with booted(used, YEAR_MS) as broker:
         assert has_everything(broker)
     (used / broker_files.CLOCK.name).write_bytes(content)
     with booted(used, YEAR_MS + 20 * MINUTE_MS) as broker:
-        assert has_everything(broker)
-    with booted(used, YEAR_MS + 23 * HOUR_MS):
+        broker.advance(11 * MINUTE_MS)
+        wait_until(lambda: "will then lose records: orders (retention)" in caplog.text, "retention's check")
+        assert (broker.start_offset("orders"), broker.committed("billing")) == (0, {"orders": 1})
         (used / broker_files.EXPIRY_HOLD.name).unlink()
-    with booted(used, YEAR_MS + 24 * HOUR_MS) as broker:
         broker.check_everything()
         assert broker.start_offset("orders") == 1
 
