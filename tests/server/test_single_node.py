@@ -84,9 +84,13 @@ def test_bitnamis_users_log_in_with_each_mechanism(tmp_path):
         with pytest.raises(KafkaException):
             brokers("PLAIN", "user", "bitnami", 1)
     assert "would not accept" not in (tmp_path / "log").read_text()
-    with serving(tmp_path, CLIENT_PASSWORDS=f"second,{odd}", **variables) as address:
-        assert brokers("PLAIN", "a", "second") == 1
-    assert re.findall(r"user (\S+) keeps an earlier SCRAM password", (tmp_path / "log").read_text()) == ["a"]
+    with serving(tmp_path, CLIENT_PASSWORDS="second", **variables | {"CLIENT_USERS": "a"}) as address:
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
+            assert brokers(mechanism, "a", "second") == 1
+        for user, password in ("a", "first"), ("b@c", odd):
+            with pytest.raises(KafkaException):
+                brokers("SCRAM-SHA-512", user, password, 1)
+    assert re.findall(r"deleting user (\S+),", (tmp_path / "log").read_text()) == ["b@c"]
 
 
 @pytest.mark.parametrize(

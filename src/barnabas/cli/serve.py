@@ -121,6 +121,8 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     tune_collector()
     gc.enable()
     try:
+        if isinstance(broker, Broker) and not settings.is_clustered and _offers_scram(settings):
+            _follow_client_users(broker, settings)
         if seed is not None and isinstance(broker, Broker):
             _apply_seed(broker, settings, seed)
         metrics = start_metrics(settings, broker) if isinstance(broker, Broker) else None
@@ -220,9 +222,12 @@ def load_seed_of(settings: Settings, options: ServeOptions) -> Seed | None:
 
     try:
         topics = command_topics(parse_topics(options.topics), os.environ, 1, _warn)
-        return load_seed(options.seed, topics, users)
+        seed = load_seed(options.seed, topics)
     except ValueError as error:
         raise UsageError(str(error)) from None
+    for user in users:  # the variables take precedence
+        seed.passwords.pop(user, None)
+    return seed
 
 
 def _offers_scram(settings: Settings) -> bool:
@@ -233,6 +238,22 @@ def _offers_scram(settings: Settings) -> bool:
         and "SCRAM" in str(own_or_shared(settings, listener.name, "sasl.enabled.mechanisms"))
         for listener in settings.listeners
     )
+
+
+def _follow_client_users(broker: Broker, settings: Settings) -> None:
+    from barnabas.base.entropy import SystemEntropy
+    from barnabas.base.errors import ApiError
+    from barnabas.metadata.records import VersionedRecord
+    from barnabas.server.client_users import client_user_changes
+
+    services = broker.services
+    changes = client_user_changes(
+        services.image.security, settings.client_passwords, services.cluster_id, SystemEntropy()
+    )
+    try:
+        services.own_controller.commit(list(map(VersionedRecord, changes)))
+    except ApiError as error:
+        raise UsageError(f"cannot store the users of KAFKA_CLIENT_USERS: {error}") from None
 
 
 def _apply_seed(broker: Broker, settings: Settings, seed: Seed) -> None:

@@ -34,6 +34,7 @@ MODULES: Final = (
     "barnabas.cluster.replica_fetcher",
     "barnabas.cluster.replica_repair",
     "barnabas.cluster.voter_check",
+    "barnabas.server.client_users",
     "barnabas.server.cluster_member",
     "barnabas.server.expiry_hold",
     "barnabas.coordinator.runtime.appender",

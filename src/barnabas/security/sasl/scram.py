@@ -46,6 +46,12 @@ class Scram(NamedTuple):
         """Derive the salted password, which takes milliseconds."""
         return hashlib.pbkdf2_hmac(self.hash_name, password.encode(), salt, iterations)
 
+    def accepts(self, credential: Any, password: str) -> bool:
+        """Whether a stored UserScramCredentialRecord was derived from this password."""
+        salt, iterations = bytes(credential.salt), credential.iterations
+        derived = self.record(credential.name, self.salted(password, salt, iterations), salt, iterations)
+        return bool(derived.stored_key == credential.stored_key)
+
     def record(
         self, user: str, salted: bytes, salt: bytes, iterations: int
     ) -> messages.UserScramCredentialRecord:

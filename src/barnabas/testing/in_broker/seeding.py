@@ -51,10 +51,9 @@ def apply_seed(services: BrokerServices, seed: Seed, warn: Callable[[str], None]
 
 def _has_password(services: BrokerServices, user: str, password: str) -> bool:
     for scram in SCRAM.values():
-        if stored := services.controller.image.security.scram_credentials.get((scram.number, user)):
-            salted = scram.salted(password, stored.salt, stored.iterations)
-            if scram.record(user, salted, stored.salt, stored.iterations).stored_key != stored.stored_key:
-                return False
+        stored = services.controller.image.security.scram_credentials.get((scram.number, user))
+        if stored and not scram.accepts(stored, password):
+            return False
     return True
 
 
