@@ -228,6 +228,14 @@ def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived
         assert f"share group {name!r}" in either.log_path.read_text()
 
 
+@pytest.mark.parametrize("queue", ["no-prefix", "dlq.no space", "dlq." + "x" * 250, "DLQ.jobs"])
+def test_a_name_that_the_broker_would_not_write_to_is_refused(broker, queue):
+    with connect(broker) as wire:
+        (response,) = wire.ask(dead_letter_request("misnamed", queue), 1).responses
+    assert response.error_code == ErrorCode.INVALID_CONFIG
+    assert "errors.deadletterqueue.topic.name" in response.error_message
+
+
 @pytest.fixture
 def attempts(monkeypatch):
     """A list that grows with each attempt to archive records, which are repeated without a long backoff."""
@@ -237,7 +245,7 @@ def attempts(monkeypatch):
     return made
 
 
-def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_path, caplog, attempts):
+def test_records_wait_for_a_queue_that_is_missing_disabled_or_lacks_the_prefix(tmp_path, caplog, attempts):
     def counts():
         found = ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["late"]
         return [found.get(name, 0) for name in ("written", "waiting", "dropped")]
@@ -263,20 +271,22 @@ def test_records_wait_for_a_missing_queue_and_a_minute_for_a_disabled_one(tmp_pa
         waits_for("dlq.late lacks", 90_000)
         enable("true")
         wait_until(lambda: counts() == [1, 0, 0], "the archiving")
-        for offset in 1, 2:  # the minute begins again
-            enable("false")
-            settle(wire, member, (offset, offset, REJECT))
-            waits_for("dlq.late lacks", 35_000)
-            enable("true")
-            wait_until(lambda written=offset + 1: counts() == [written, 0, 0], "the archiving")
+        enable("false")
+        settle(wire, member, (1, 1, REJECT))
+        waits_for("dlq.late lacks", 90_000)
+        enable("true")
+        wait_until(lambda: counts() == [2, 0, 0], "the archiving")
+        secured.cli("configs alter brokers --default --set errors.deadletterqueue.topic.name.prefix=other.")
+        secured.cli("configs alter groups late --set share.delivery.count.limit=4")
+        settle(wire, member, (2, 2, REJECT))
+        waits_for("must begin with 'other.'", 90_000)
+        secured.cli("configs alter brokers --default --delete errors.deadletterqueue.topic.name.prefix")
         assert offsets(letters(wire, "dlq.late", 3)) == [0, 1, 2]
         enable("false")
         settle(wire, member, (3, 3, REJECT))
         waits_for("dlq.late lacks", 0)
-        secured.skip(60_000)
-        wait_until(lambda: counts() == [3, 0, 1], "the end of the minute")
-        settle(wire, member, (4, 4, REJECT))
-        wait_until(lambda: counts() == [3, 0, 2], "the next record, which does not wait", 30)
+        secured.cli("configs alter groups late --delete errors.deadletterqueue.topic.name")
+        wait_until(lambda: lag(wire, "late") == 1, "the archiving without a queue")
     assert "archived without a dead letter" in caplog.text
 
 
@@ -398,13 +408,25 @@ def test_a_letter_without_its_copy_is_no_tombstone_in_a_compacted_queue_and_repl
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("which", ["broker", "strict"])
-def test_letters_that_the_queue_accepts_in_no_form_are_logged_counted_and_given_up(request, which):
-    broker = request.getfixturevalue(which)
-    configs = {"max_message_bytes": "100"} if which == "broker" else {"cleanup_policy": "compact"}
+def test_letters_that_the_queue_accepts_in_no_form_wait_and_then_arrive_with_their_copies(broker):
     with connect(broker) as wire:
-        wire.make_topic("dlq.never", **configs, **ENABLED)
-        member = jobs(wire, "never", [b"v"] * 50, copies=which == "broker")
+        wire.make_topic("dlq.narrow", max_message_bytes="100", **ENABLED)
+        member = jobs(wire, "narrow", [b"v"] * 50)
+        take(wire, member)
+        settle(wire, member, (0, 49, REJECT))
+        wait_until(lambda: "dlq.narrow refuses the letter" in broker.log_path.read_text(), "the report", 30)
+        assert lag(wire, "narrow") == 50
+        wire.alter("dlq.narrow", max_message_bytes="100000")
+        found = letters(wire, "dlq.narrow", 50)
+    assert (offsets(found), {one.value for one in found}) == (list(range(50)), {b"v"})
+
+
+@pytest.mark.extended
+def test_a_strict_broker_logs_counts_and_gives_up_letters_that_the_queue_accepts_in_no_form(strict):
+    broker = strict
+    with connect(broker) as wire:
+        wire.make_topic("dlq.never", cleanup_policy="compact", **ENABLED)
+        member = jobs(wire, "never", [b"v"] * 50, copies=False)
         take(wire, member)
         settle(wire, member, (0, 49, REJECT))
         wait_until(lambda: lag(wire, "never") == 0, "no lag", 30)
@@ -414,9 +436,7 @@ def test_letters_that_the_queue_accepts_in_no_form_are_logged_counted_and_given_
     assert "dlq.never refuses the letter" in broker.log_path.read_text()
 
 
-def test_letters_wait_a_minute_for_an_operator_or_a_readable_record_and_for_ever_after_a_passing_error(
-    tmp_path, monkeypatch
-):
+def test_letters_wait_a_minute_for_a_readable_record_and_for_ever_for_their_queue(tmp_path, monkeypatch):
     def counts():
         found = ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["slow"]
         return [found.get(name, 0) for name in ("written", "waiting", "dropped")]
@@ -441,18 +461,16 @@ def test_letters_wait_a_minute_for_an_operator_or_a_readable_record_and_for_ever
     with Secured(tmp_path, settings) as secured, connect(secured.running) as wire:
         member = jobs(wire, "slow", [b"v"] * 4)
         take(wire, member)
-        fail(0, "_produce", ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-        wait_until(lambda: counts() == [0, 0, 1], "giving up", 30)
-        secured.skip(120_000)
-        fail(1, "_produce", ErrorCode.TOPIC_AUTHORIZATION_FAILED)  # a later fault gets its own minute
-        wait_until(lambda: counts() == [0, 0, 2], "giving up again", 30)
-        fail(2, "_read", ErrorCode.REQUEST_TIMED_OUT)
-        wait_until(lambda: counts() == [1, 0, 2], "a letter without its copy", 30)
-        attempts = fail(3, "_produce", ErrorCode.NOT_ENOUGH_REPLICAS)
-        attempts.clear()
-        wait_until(lambda: len(attempts) > 1, "retries after the minute")
-        monkeypatch.undo()
-        assert [one.value for one in letters(wire, "dlq.slow", 2)] == [None, b"v"]
+        fail(0, "_read", ErrorCode.REQUEST_TIMED_OUT)
+        wait_until(lambda: counts() == [1, 0, 0], "a letter without its copy", 30)
+        codes = ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.NOT_ENOUGH_REPLICAS
+        for offset, code in enumerate(codes, 1):
+            attempts = fail(offset, "_produce", code)
+            attempts.clear()
+            wait_until(lambda attempts=attempts: len(attempts) > 1, "retries after a minute")
+            monkeypatch.undo()
+            wait_until(lambda written=offset + 1: counts() == [written, 0, 0], "the archiving")
+        assert [one.value for one in letters(wire, "dlq.slow", 3)] == [None, b"v", b"v"]
 
 
 @pytest.mark.extended

@@ -17,7 +17,7 @@ from barnabas.config.definitions import BROKER, GROUP, BrokerConfigs, ConfigErro
 from barnabas.config.settings import Settings
 
 _KINDS: Final = ("consumer", "share", "streams")
-_DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
+DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 
 
 def validate_group_configs(
@@ -49,8 +49,8 @@ def validate_group_configs(
     tags = [tag.strip() for tag in (changed.get("streams.rack.aware.assignment.tags") or "").split(",")]
     if len(set(tags)) < len(tags):
         raise _invalid("streams.rack.aware.assignment.tags names a tag twice")
-    if str(parsed.get(_DEAD_LETTER_TOPIC) or "").startswith("__"):
-        raise _invalid(f"{_DEAD_LETTER_TOPIC} cannot name a topic that begins with '__'")
+    if str(parsed.get(DEAD_LETTER_TOPIC) or "").startswith("__"):
+        raise _invalid(f"{DEAD_LETTER_TOPIC} cannot name a topic that begins with '__'")
 
 
 def _invalid(message: str) -> ApiError:

@@ -26,14 +26,14 @@ from barnabas.config.definitions import (
     broker_definition,
     topic_value,
 )
-from barnabas.config.group_checks import validate_group_configs
+from barnabas.config.group_checks import DEAD_LETTER_TOPIC, validate_group_configs
 from barnabas.config.policy import BrokerPolicy
 from barnabas.config.status import Effect
 from barnabas.config.tiered_checks import topic_problem
 from barnabas.config.value_types import LIST, ConfigTable, value_text
 from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataImage
 from barnabas.metadata.records import VersionedRecord
-from barnabas.metadata.topic_names import validate_topic_name
+from barnabas.metadata.topic_names import dead_letter_name_problem, validate_topic_name
 from barnabas.protocol import messages
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
@@ -314,8 +314,21 @@ def _check_resource(
                 context.check_listeners(brokers_after)
         case ConfigResourceType.GROUP:
             validate_group_configs(after, context.brokers, before)
+            _check_dead_letter_name(before, after, context)
         case _:
             validate_client_metrics(after)
+
+
+def _check_dead_letter_name(
+    before: Mapping[str, str], after: Mapping[str, str], context: ConfigContext
+) -> None:
+    """Refuse a new name of a queue that would get no letters. Only a broker knows the prefix that it uses."""
+    name = after.get(DEAD_LETTER_TOPIC, "").strip()
+    is_new = name != before.get(DEAD_LETTER_TOPIC, "").strip()
+    if not (name and is_new and context.is_broker) or context.brokers.value("compatibility.strict")[0]:
+        return
+    if problem := dead_letter_name_problem(name, context.brokers):
+        raise ApiError(ErrorCode.INVALID_CONFIG, f"{DEAD_LETTER_TOPIC}: {problem}")
 
 
 def _check_enforceable(values: Mapping[str, str], context: ConfigContext) -> None:

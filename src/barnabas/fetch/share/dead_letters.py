@@ -4,10 +4,11 @@ A record is first stored as ARCHIVING, then produced with acks=all, and only the
 crash in between it is produced again. Each share partition with such records has one task. What it does after
 a failure depends on what could change the result:
 
-    the queue is unavailable, or not set up     retry for as long as it takes
-    the queue refuses the batch                 send fewer letters, then one without its copy, then none
-    only an operator can help, as with an ACL   retry for a minute, then give up each letter that fails
-    the record cannot be read                   retry for a minute, then send letters without their copies
+    the queue refuses the batch       send fewer letters, and then one without its copy
+    any other failure of the queue    retry for as long as the group names it
+    the record cannot be read         retry for a minute, then send letters without their copies
+
+Under `compatibility.strict`, records are archived without a letter unless the failure is a passing one.
 """
 
 import logging
@@ -21,13 +22,14 @@ from typing import Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.retries import is_passing, next_backoff
 from barnabas.config.definitions import TOPIC
+from barnabas.config.group_checks import DEAD_LETTER_TOPIC
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.share.dead_letter_batch import BATCH_BYTES, Letter, build_letters
 from barnabas.fetch.share.partition import Send, SharePartition
 from barnabas.metadata.image import ConfigResourceType
-from barnabas.metadata.topic_names import validate_topic_name
+from barnabas.metadata.topic_names import dead_letter_name_problem
 from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.produce import AppendPartition
@@ -38,13 +40,12 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 _log = logging.getLogger(__name__)
 
 _ENABLE: Final = "errors.deadletterqueue.group.enable"
-_NAME: Final = "errors.deadletterqueue.topic.name"
 _RECORDS_MAX: Final = 1000
 _WRITES_PER_QUEUE_MAX: Final = 4
 """Limits memory, and leaves connections to the queue's leader free for other queues."""
 
 _GRACE_MS: Final = 60_000
-"""How long records wait after a permanent error, because an operator may be correcting a config or an ACL."""
+"""How long letters wait for the copies of records that cannot be read."""
 
 _TIMEOUT_MS: Final = 15_000
 _POLL_MS: Final = 50
@@ -94,8 +95,6 @@ class DeadLetterQueues:
         self._running: set[SharePartition] = set()
         self._turns: defaultdict[str, _Turns] = defaultdict(_Turns)
         self._logged_ms: dict[tuple[str, bool], int] = {}
-        self._refused: dict[str, tuple[str, int]] = {}  # group -> its queue, and since when that is refused
-        self._failing: dict[str, tuple[str, int, int]] = {}  # the same for writes, and their last failure
         self._counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.configs_changed()
 
@@ -116,19 +115,11 @@ class DeadLetterQueues:
     def configs_changed(self) -> None:
         """Read the broker's configs, and forget the groups that have none any more."""
         brokers = self._controller.broker_configs()
-        self._prefix = str(brokers.value("errors.deadletterqueue.topic.name.prefix")[0] or "")
         self._may_create = bool(brokers.value("errors.deadletterqueue.auto.create.topics.enable")[0])
         self._logged_ms.clear()
-        for group_id, (topic, _) in list(self._refused.items()):
-            named = self._image.config(ConfigResourceType.GROUP, group_id).get(_NAME, "")
-            if named.strip() != topic or not self._refusal(topic) or self._is_awaited(topic):
-                del self._refused[group_id]
         for group_id in list(self._counts):
             if not self._image.config(ConfigResourceType.GROUP, group_id):
                 del self._counts[group_id]
-        for group_id, (topic, *_) in list(self._failing.items()):
-            if self._image.config(ConfigResourceType.GROUP, group_id).get(_NAME, "").strip() != topic:
-                del self._failing[group_id]
 
     def _drain(self, share: SharePartition) -> Steps[None]:
         backoff_ms, fit = _POLL_MS, _Fit()
@@ -170,12 +161,8 @@ class DeadLetterQueues:
         if not letters or topic != config.dead_letter_topic:
             return
         if refusal := self._refusal(topic):
-            if self._is_awaited(topic) and not config.is_strict:
-                raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
             if topic and not config.is_strict:
-                now_ms = share.context.clock.monotonic_ms()
-                if now_ms < self._refused.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS:
-                    raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
+                raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
             self._give_up(share, letters, refusal)
             return
         is_bare = letters[0].offset == fit.bare_offset
@@ -186,7 +173,7 @@ class DeadLetterQueues:
         elif config.dead_letter_copies and not is_bare:
             source = yield from self._read_or_skip(share, letters[0].offset, fit)
         try:
-            yield from self._write(share, topic, letters, source, fit)
+            is_adapted = yield from self._write(share, topic, letters, source, fit)
         except Exception as raised:
             if isinstance(raised, ApiError):
                 error = raised
@@ -197,23 +184,12 @@ class DeadLetterQueues:
                     share.group_id,
                 )
                 error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
-            if is_passing(error.code):
-                raise error from None
-            if not config.is_strict and (self._is_awaited(topic) or self._may_wait(share, topic)):
+            if is_passing(error.code) or not config.is_strict:
                 raise error from None
             self._give_up(share, letters, f"{topic} cannot be written ({error})")
-
-    def _may_wait(self, share: SharePartition, topic: str) -> bool:
-        """Record a permanent write failure of a group; return whether its first one is under a minute old.
-
-        The minute starts again after two minutes without a failure, because the cause may have changed.
-        """
-        now_ms = share.context.clock.monotonic_ms()
-        _, first_ms, last_ms = self._failing.get(share.group_id, (topic, now_ms, now_ms))
-        if now_ms >= last_ms + 2 * _GRACE_MS:
-            first_ms = now_ms
-        self._failing[share.group_id] = topic, first_ms, now_ms
-        return now_ms < first_ms + _GRACE_MS
+            return
+        if is_adapted:
+            yield from self._advance(share, topic, fit)
 
     def _give_up(self, share: SharePartition, letters: list[Letter], why: str) -> None:
         if share.check():
@@ -225,14 +201,11 @@ class DeadLetterQueues:
         self._counts[share.group_id]["dropped"] += len(letters)
         share.archive([letter.offset for letter in letters])
 
-    def _is_awaited(self, topic: str) -> bool:
-        """Whether a queue has yet to be set up. A client or an operator may create it without its config."""
-        is_set_up = _ENABLE in self._image.config(ConfigResourceType.TOPIC, topic)
-        return not is_set_up and self._name_refusal(topic) is None
-
     def _refusal(self, topic: str) -> str | None:
         """Return why a topic may not be a dead letter queue, or None if it may."""
-        if refusal := self._name_refusal(topic):
+        if not topic:
+            return f"{DEAD_LETTER_TOPIC} is no longer set"
+        if refusal := dead_letter_name_problem(topic, self._controller.broker_configs()):
             return refusal
         if topic in self._image.topics:
             enabled = self._image.config(ConfigResourceType.TOPIC, topic).get(_ENABLE, "false")
@@ -241,28 +214,19 @@ class DeadLetterQueues:
             return f"{topic} does not exist; create it with {_ENABLE}=true"
         return None
 
-    def _name_refusal(self, topic: str) -> str | None:
-        if not topic:
-            return "errors.deadletterqueue.topic.name is no longer set"
-        if topic.startswith("__") or not topic.startswith(self._prefix):
-            return f"the name {topic} must begin with {self._prefix!r} and not with '__'"
-        try:
-            validate_topic_name(topic)
-        except ApiError:
-            return f"{topic!r} is not a valid topic name"
-        return None
-
     def _config(self, topic: str, name: str, broker_name: str) -> str:
         own = self._image.config(ConfigResourceType.TOPIC, topic).get(name)
         return own or str(self._controller.broker_configs().value(broker_name)[0])
 
     def _write(
         self, share: SharePartition, topic: str, letters: list[Letter], source: bytes, fit: _Fit
-    ) -> Steps[None]:
-        """Produce one batch with the first of `letters` and archive them, or adapt `fit` to a refusal.
+    ) -> Steps[bool]:
+        """Produce one batch with the first of `letters` and archive them.
 
+        Returns:
+            True if the queue refused the batch, and `fit` is adapted for another attempt.
         Raises:
-            ApiError: the failure is not caused by the batch.
+            ApiError: no other batch would do better.
         """
         if topic not in self._image.topics:
             configs = {_ENABLE: "true", "message.timestamp.type": "CreateTime"}
@@ -290,7 +254,7 @@ class DeadLetterQueues:
             )
         )
         if share.check():
-            return
+            return False
         counts = self._counts[share.group_id]
         counts["requests"] += 1
         try:
@@ -305,12 +269,16 @@ class DeadLetterQueues:
                 fit.records_max = count // 2
             elif source:
                 fit.bare_offset = letters[0].offset
-            else:
+            elif share.context.config_of(share.group_id).is_strict:
                 self._give_up(share, letters[:1], f"{topic} refuses the letter ({error})")
-            return
+                return False
+            else:
+                fit.bare_offset, fit.records_max = -1, _RECORDS_MAX  # a corrected queue may take it all
+                raise ApiError(error.code, f"{topic} refuses the letter") from None
+            return True
         counts["written"] += count
-        self._failing.pop(share.group_id, None)
         share.archive([letter.offset for letter in letters[:count]])
+        return False
 
     def _read_or_skip(self, share: SharePartition, offset: int, fit: _Fit) -> Steps[bytes]:
         """As `_read`, but return nothing once reading has failed for a minute."""

@@ -20,7 +20,7 @@ _QUEUE_ROWS: Final = (
     MetricInfo(
         "barnabas_share_dead_letters_dropped",
         "counter",
-        "Records archived without a dead letter, because the queue failed the topic checks or refused it.",
+        "Records archived without a dead letter, because the queue's name was cleared, or in strict mode.",
     ),
 )
 _QUEUE_COUNTS: Final = ("written", "requests", "failures", "waiting", "dropped")
