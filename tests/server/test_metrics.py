@@ -1,6 +1,7 @@
 """The metrics and health endpoints of a broker process, and its local socket."""
 
 import contextlib
+import http.client
 import json
 import os
 import signal
@@ -196,6 +197,29 @@ def test_broker_state_controller_leader_connection_and_memory_gauges_are_exporte
     )
     assert told["kafka_server_socket_server_metrics_connection_count", "PLAINTEXT", "0"] >= 1
     assert told["process_resident_memory_bytes",] > 1_000_000
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "0.0.0.0"])
+def test_a_rebound_page_gets_no_names_and_prometheus_may_use_any_host(tmp_path, address):
+    def status(host, headers, path="/metrics"):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+            connection.request("GET", path, headers={"Host": f"{host}:{port}", **headers})
+            return connection.getresponse().status
+
+    (port,) = free_ports(1)
+    browser = {"Accept-Language": "en"}
+    prometheus = {"User-Agent": "Prometheus/3.5.0", "X-Prometheus-Scrape-Timeout-Seconds": "10"}
+    overrides = {"metrics.listener": f"{address}:{port}", "console.allowed.hosts": "Ours.test"}
+    with BarnabasBroker(tmp_path, overrides=overrides):
+        for path in "/metrics", "/health/ready":
+            assert status("rebound.test", browser, path) == 421
+            assert status("rebound.test", browser | prometheus, path) == 421
+        assert status("kafka", {}) == (421 if address == "127.0.0.1" else 200)
+        assert status("kafka", {}, "/health") == 200
+        for header in prometheus.items():
+            assert status("host.docker.internal", dict([header])) == 200
+        for host in "localhost", "127.0.0.1", "[::1]", "ours.test":
+            assert status(host, browser) == 200
 
 
 def test_open_metrics_format_is_served_on_request(served):

@@ -1,8 +1,9 @@
 """The web process, started by `metrics_process`.
 
-    python -m barnabas.operations.web BROKER_SOCKET BROKER_PID [FD...]
+    python -m barnabas.operations.web BROKER_SOCKET BROKER_PID METRICS_OPTIONS [FD...]
 
 Standard input is a pipe that closes when the broker exits. The inherited FDs select what is served.
+METRICS_OPTIONS is JSON. It is no file like the others' options, because metrics must work on a full disk.
 """
 
 import asyncio
@@ -38,7 +39,8 @@ def main() -> None:
 
     from barnabas.operations.web.bounded_protocol import BoundedProtocol
 
-    apps = _make_apps(set(map(int, sys.argv[3:])) or {LISTEN_FD}, broker_socket, broker_pid)
+    inherited = set(map(int, sys.argv[4:])) or {LISTEN_FD}
+    apps = _make_apps(inherited, broker_socket, broker_pid, json.loads(sys.argv[3]))
     config = partial(
         uvicorn.Config,
         http=BoundedProtocol,
@@ -61,7 +63,9 @@ def main() -> None:
         runner.run(serve())
 
 
-def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict[int, dict[str, Any]]:
+def _make_apps(
+    inherited: set[int], broker_socket: str, broker_pid: int, metrics_options: dict[str, Any]
+) -> dict[int, dict[str, Any]]:
     """Return uvicorn's settings for each listening socket. Only what is served is imported."""
     apps: dict[int, dict[str, Any]] = {}
     if inherited & {LISTEN_FD, CONSOLE_FD}:
@@ -73,7 +77,8 @@ def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict
     if LISTEN_FD in inherited:
         from barnabas.operations.web.scrape import Scraper
 
-        apps[LISTEN_FD] = {"app": make_app(Scraper(broker_socket, broker_pid, statuses=statuses)), **limits}
+        scraper = Scraper(broker_socket, broker_pid, statuses=statuses)
+        apps[LISTEN_FD] = {"app": make_app(scraper, **metrics_options), **limits}
     store, parser = None, None
     if REGISTRY_FD in inherited:
         from barnabas.operations.registry.formats import Parser

@@ -68,18 +68,26 @@ class MetricsProcess:
         pid: the child's, or 0.
     """
 
-    def __init__(self, address: tuple[str, int] | None, broker_socket: str, call_later: CallLater) -> None:
+    def __init__(
+        self,
+        address: tuple[str, int] | None,
+        broker_socket: str,
+        call_later: CallLater,
+        metrics_options: Mapping[str, object],
+    ) -> None:
         """Bind the metrics port; `start` starts the child.
 
         Args:
             address: None serves no metrics.
             broker_socket: the admin socket's path.
             call_later: takes milliseconds.
+            metrics_options: the keyword arguments of `app.make_app`.
         Raises:
             MetricsError: packages are missing, or the address cannot be bound.
         """
         self._broker_socket = broker_socket
         self._call_later = call_later
+        self._metrics_options = json.dumps(metrics_options)
         self._inherited: dict[int, socket.socket | IO[bytes]] = {}
         self.host, self.port = "", 0
         if address is not None:
@@ -178,6 +186,7 @@ class MetricsProcess:
                         "barnabas.operations.web",
                         self._broker_socket,
                         str(os.getpid()),
+                        self._metrics_options,
                         *map(str, self._inherited),
                     ],
                     {0: reading, 1: null, **self._inherited},

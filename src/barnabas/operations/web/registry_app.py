@@ -25,6 +25,7 @@ from barnabas.operations.registry.limits import REQUEST_BYTES_MAX
 from barnabas.operations.registry.state import State
 from barnabas.operations.registry.store import TIMEOUT_S, Store
 from barnabas.operations.web.console.access import Target, UserCluster
+from barnabas.operations.web.hosts import is_misdirected
 from barnabas.security.sasl.client import Credentials
 from barnabas.security.sasl.exchange import OAUTHBEARER
 
@@ -110,9 +111,7 @@ class RegistryApp:
         """Reject a wrong Host or Content-Type, and any request with Origin, which comes from a browser."""
         if "origin" in headers:
             raise RegistryError(Code.FORBIDDEN, "Requests from web pages are not allowed")
-        # Beyond loopback, programs use names that the broker cannot know, such as a container's.
-        checks_host = self._is_on_loopback or _may_be_rebound(headers)
-        if checks_host and not self._target.allows_host(headers.get("host", "")):
+        if is_misdirected(headers, self._target.allowed_hosts, only_browsers=not self._is_on_loopback):
             raise RegistryError(Code.MISDIRECTED, "This host name is not in schema.registry.allowed.hosts")
         media_type = headers.get("content-type", "").partition(";")[0].strip().lower()
         if method in ("POST", "PUT") and media_type and not media_type.endswith(("json", "/octet-stream")):
@@ -244,13 +243,3 @@ async def _send(send: Callable[[Message], Awaitable[None]], status: int, content
     for at in range(0, len(content) or 1, _PIECE_BYTES):
         end = at + _PIECE_BYTES
         await send({"type": "http.response.body", "body": content[at:end], "more_body": end < len(content)})
-
-
-def _may_be_rebound(headers: dict[str, str]) -> bool:
-    """Whether a request may come from a web page whose own name now resolves to this machine.
-
-    Such a page sends a GET without Origin. Its browser adds Accept-Language, which a page cannot remove.
-    Node's `fetch` adds that too, but also Sec-Fetch-Mode, which a browser sends only to localhost or over
-    HTTPS, and which a page cannot set.
-    """
-    return "accept-language" in headers and "sec-fetch-mode" not in headers

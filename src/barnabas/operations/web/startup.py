@@ -36,7 +36,12 @@ def start_web(
     Args:
         registry_listener: the broker's listener that the registry prefers, if security allows it.
     """
-    process = MetricsProcess(metrics, broker.local_socket_path, broker.call_later)
+    host = metrics[0] if metrics else ""
+    metrics_options = {
+        "allowed_hosts": _allowed_hosts(settings, host, "console"),
+        "is_on_loopback": _is_loopback(host),
+    }
+    process = MetricsProcess(metrics, broker.local_socket_path, broker.call_later, metrics_options)
     try:
         if console is not None:
             host = console[0] or "localhost"
@@ -144,11 +149,12 @@ def _target(
         "has_tls": config is not None,
         "trusted": trusted,
         "mechanisms": mechanisms.get(listener, []),
-        "allowed_hosts": [
-            own_host,
-            *(settings.text(f"{prefix}.allowed.hosts") or "").replace(",", " ").split(),
-        ],
+        "allowed_hosts": _allowed_hosts(settings, own_host, prefix),
     }
+
+
+def _allowed_hosts(settings: Settings, own_host: str, prefix: str) -> list[str]:
+    return [own_host, *(settings.text(f"{prefix}.allowed.hosts") or "").replace(",", " ").split()]
 
 
 def _typed_logins(settings: Settings, listener: str) -> list[str]:

@@ -7,8 +7,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from ipaddress import ip_address
-from urllib.parse import urlsplit
 
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.connection import Connection
@@ -44,14 +42,6 @@ class Target:
     protobuf_paths: Sequence[str] = ()
     protobuf_messages: Mapping[str, str] = field(default_factory=dict)
     registry_address: tuple[str, int] | None = None
-
-    def allows_host(self, header: str) -> bool:
-        """Whether a Host header is localhost, an allowed name or any IP address (safe from DNS rebinding)."""
-        try:
-            name = urlsplit(f"//{header}").hostname or "?"
-            return name in ("localhost", *map(str.lower, self.allowed_hosts)) or bool(ip_address(name))
-        except ValueError:
-            return False
 
     @cached_property
     def local_tls(self) -> ssl.SSLContext:

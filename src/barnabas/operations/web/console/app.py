@@ -48,6 +48,7 @@ from barnabas.operations.web.console.previews import Fact, PreviewNeededError, r
 from barnabas.operations.web.console.protos import Protos
 from barnabas.operations.web.console.submissions import Outcome, Submissions
 from barnabas.operations.web.console.visit import PAGE_ROWS, Console, InputError, Row, Table, Visit, url
+from barnabas.operations.web.hosts import is_allowed_host
 from barnabas.security.sasl.client import Credentials
 from barnabas.security.sasl.exchange import OAUTHBEARER
 
@@ -211,7 +212,7 @@ class _Site:
 
     def _refusal(self, request: Request) -> Response | None:
         host, origin = request.headers.get("host", ""), request.headers.get("origin")
-        if not self._console.target.allows_host(host):
+        if not is_allowed_host(host, self._console.target.allowed_hosts):
             return PlainTextResponse("This host name is not in console.allowed.hosts.\n", 421)
         if (origin or request.method == "POST") and origin not in (f"http://{host}", f"https://{host}"):
             return PlainTextResponse("The Origin header must match the Host header.\n", 403)
