@@ -110,17 +110,31 @@ def home():
         yield path
 
 
+def home_with_mirror(home, controller):
+    for jar in pinned_jars() if controller == "kafka" else ():
+        served = home / "mirror" / jar.name
+        served.parent.mkdir(parents=True)
+        served.symlink_to(toolchain.kafka_jars() / served.name)
+    return make_home(home, mirror("*", (home / "mirror").as_uri()))
+
+
+def min_isr(servers, topic):
+    described = CliRunner().invoke(root, ["configs", "describe", "topics", topic, "--all", "-b", servers])
+    return int(re.search(r"min\.insync\.replicas +(\d+) ", described.stdout)[1])
+
+
 @contextmanager
-def cluster_up(environment, *arguments):
+def cluster_up(environment, *arguments, brokers=3):
     """Run `cluster up`, confined to writing in the home directory, and yield its bootstrap servers."""
     confinement = Confinement()
     command = confinement.prepare({"log.dirs": environment["HOME"]})
-    command += [sys.executable, "-m", "barnabas", "cluster", "up", "--port", "0", *map(str, arguments)]
+    command += [sys.executable, "-m", "barnabas", "cluster", "up", "--port", "0", "--brokers", str(brokers)]
+    command += map(str, arguments)
     with subprocess.Popen(
         command, env=os.environ | environment, stdout=subprocess.PIPE, text=True
     ) as process:
         try:
-            *table, ready = (process.stdout.readline() for _ in range(6))
+            *table, ready = (process.stdout.readline() for _ in range(brokers + 3))
             yield ready.strip().split("=")[1]
         finally:
             process.send_signal(signal.SIGTERM)
@@ -135,11 +149,7 @@ def cluster_up(environment, *arguments):
     "controller", ["embedded", pytest.param("kafka", marks=[pytest.mark.interop, pytest.mark.slow])]
 )
 def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(home, controller):
-    for jar in pinned_jars() if controller == "kafka" else ():
-        served = home / "mirror" / jar.name
-        served.parent.mkdir(parents=True)
-        served.symlink_to(toolchain.kafka_jars() / served.name)
-    environment = make_home(home, mirror("*", (home / "mirror").as_uri()))
+    environment = home_with_mirror(home, controller)
     arguments = "--controller", controller, "--data-dir", home / "my cluster"
     with cluster_up(environment, *arguments) as servers:
         for line in (["topics", "create", "t"], ["produce", "t"]):
@@ -148,8 +158,28 @@ def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(ho
             r"\nt +0 +\d +\d,\d,\d ", CliRunner().invoke(root, ["cluster", "describe", "-b", servers]).stdout
         )
     with cluster_up(environment, *arguments) as servers:
+        assert min_isr(servers, "t") == 2
         read = CliRunner().invoke(root, ["consume", "t", "--from-beginning", "--exit-at-end", "-b", servers])
         assert read.stdout == "kept\n"
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize(
+    "controller", ["embedded", pytest.param("kafka", marks=[pytest.mark.interop, pytest.mark.slow])]
+)
+@pytest.mark.parametrize("brokers", [1, 2])
+def test_cluster_up_grows_to_three_brokers_and_its_topics_stay_writable(home, controller, brokers):
+    environment = home_with_mirror(home, controller)
+    arguments = "--controller", controller, "--data-dir", home / "cluster"
+    with cluster_up(environment, *arguments, brokers=brokers) as servers:
+        for line in (["topics", "create", "t"], ["produce", "t"]):
+            assert CliRunner().invoke(root, [*line, "-b", servers], input="before\n").exit_code == 0
+    with cluster_up(environment, *arguments) as servers:
+        assert min_isr(servers, "t") == 1
+        assert CliRunner().invoke(root, ["produce", "t", "-b", servers], input="after\n").exit_code == 0
+        read = CliRunner().invoke(root, ["consume", "t", "--from-beginning", "--exit-at-end", "-b", servers])
+        assert read.stdout == "before\nafter\n"
 
 
 @pytest.mark.extended

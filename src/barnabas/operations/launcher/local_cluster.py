@@ -25,6 +25,7 @@ SERVE: Final = (*python_command(), "-m", "barnabas", "serve")
 EMBEDDED_CONTROLLER: Final = (*SERVE, "--testing", "--config")
 
 _STOP_TIMEOUT_S: Final = 30
+_MIN_ISR: Final = "min.insync.replicas"
 
 
 class Node:
@@ -134,6 +135,9 @@ class LocalCluster(ExitStack):
                 "node.id": node_id,
                 "listeners": f"{listener}://{self.addresses[len(self.nodes)]}",
             }
+            if role == "controller" and _MIN_ISR not in overrides:
+                # Its first startup stores the value. A new broker with a higher one would be refused.
+                own[_MIN_ISR] = _min_isr(brokers)
             self.nodes.append(Node(directory / name, program, shared | own))
             self.enter_context(killed_with_descendants(self.nodes[-1].process))
             self.callback(self.nodes[-1].stop)
@@ -168,8 +172,12 @@ class LocalCluster(ExitStack):
 def _replication(brokers: int) -> dict[str, object]:
     internal = "transaction.state.log", "share.coordinator.state.topic"
     factors = (f"{name}.replication.factor" for name in ("default", "offsets.topic", *internal))
-    minimums = "min.insync.replicas", *(f"{name}.min.isr" for name in internal)
-    return {**dict.fromkeys(factors, min(brokers, 3)), **dict.fromkeys(minimums, 2 if brokers > 2 else 1)}
+    minimums = (f"{name}.min.isr" for name in internal)
+    return {**dict.fromkeys(factors, min(brokers, 3)), **dict.fromkeys(minimums, _min_isr(brokers))}
+
+
+def _min_isr(brokers: int) -> int:
+    return 2 if brokers > 2 else 1
 
 
 def _escaped(value: str) -> str:
