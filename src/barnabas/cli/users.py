@@ -11,6 +11,7 @@ from barnabas.cli.options import Bootstrap, bootstrap_option, connect, file_name
 from barnabas.cli.output import Column, print_json, print_line, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.client import security
+from barnabas.client.lockouts import lockouts
 from barnabas.security.sasl.scram import ITERATIONS_MAX, ITERATIONS_MIN, SALT_BYTES, SCRAM
 
 _TEXT_BYTES_MAX = 4096
@@ -98,17 +99,34 @@ def create(
 
 @command.command()
 @click.argument("name")
+@click.option("--confirm", metavar="NAME", help="Skip the prompt by giving the user's name again.")
 @bootstrap_option
-def delete(*, name: str, bootstrap_server: Bootstrap, timeout: float) -> None:
-    """Delete a user's credentials, delegation tokens and SCRAM connections. ACLs and quotas remain."""
+def delete(*, name: str, confirm: str | None, bootstrap_server: Bootstrap, timeout: float) -> None:
+    """Delete a user's credentials, delegation tokens and SCRAM connections. ACLs and quotas remain.
+
+    It asks first if the user is this command's own login, the last super user or the brokers' login.
+    """
     with connect(bootstrap_server, timeout) as cluster:
+        if confirm is None and (reasons := lockouts(cluster, name)):
+            confirm = _ask(name, reasons)
+        if confirm is not None and confirm.strip() != name.strip():
+            raise CommandFailed(f"the confirmation is not the user's name, {name}; nothing was deleted")
         # The mechanism of this login comes last, because a user who deletes itself can send nothing more.
-        own = cluster.sasl_mechanism
+        own = cluster.credentials and cluster.credentials.mechanism
         mechanisms = sorted(SCRAM, key=lambda one: one == own)
         deleted = [security.delete_credential(cluster, name, mechanism) for mechanism in mechanisms]
     if not any(deleted):
         raise CommandFailed(f"there is no user {name}; see `barnabas users list`")
     print_line(f"Deleted user {name}.")
+
+
+def _ask(name: str, reasons: list[str]) -> str:
+    risk = f"deleting {name} can lock out an operator or a broker: {'; '.join(reasons)}"
+    advice = f"To replace only the password, use `barnabas users create {name}`"
+    if not sys.stdin.isatty():
+        raise click.UsageError(f"{risk}. {advice}. To delete the user, add --confirm {name}")
+    print_warning(f"{risk}. {advice}")
+    return str(click.prompt("To delete the user, type its name", err=True))
 
 
 def _password(file: BinaryIO | None) -> str:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.retries import next_backoff
@@ -24,6 +24,9 @@ from barnabas.client.errors import (
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.client_config import ClientSecurity
+
+if TYPE_CHECKING:
+    from barnabas.security.sasl.client import Credentials
 
 _SHUTDOWN_TIMEOUT_S = 4.0
 _FIRST_PAUSE_S = 0.05
@@ -158,10 +161,9 @@ class Cluster:
         self._topics: dict[str, TopicInfo] = {}
 
     @property
-    def sasl_mechanism(self) -> str | None:
-        """The mechanism with which this client logs in, if it does."""
-        credentials = self._security and self._security.credentials
-        return credentials.mechanism if credentials else None
+    def credentials(self) -> Credentials | None:
+        """What this client logs in with, if it does."""
+        return self._security.credentials if self._security else None
 
     def __enter__(self) -> Cluster:
         return self

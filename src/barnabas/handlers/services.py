@@ -67,6 +67,7 @@ class NodeServices:
         unlimited_listeners: those on which all API versions are served despite `release`.
         authorizer: None allows everything.
         quotas: None until a client quota is set.
+        scram_logins: the SCRAM users as whom this node logs in to others.
     """
 
     cluster_id: str
@@ -83,6 +84,7 @@ class NodeServices:
     refusals: Refusals = field(default_factory=Refusals)
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
+    scram_logins: frozenset[str] = frozenset()
 
     @property
     def own_controller(self) -> Controller:

@@ -525,6 +525,7 @@ class Broker:
             image=self._controller.image,
             controller=self._controller,
             peers=role.peers,
+            scram_logins=role.scram_logins,
             replication=role.replication,
             replicas=self._replicas,
             logs=self._logs,

@@ -124,6 +124,11 @@ class ClusterMember:
         for security in self._security:
             security.renew_tls(settings)
 
+    @property
+    def scram_logins(self) -> frozenset[str]:
+        logins = (security.current.credentials for security in self._security)
+        return frozenset(one.user for one in logins if one and one.mechanism.startswith("SCRAM"))
+
     def login_problems(self) -> list[str]:
         logins = (security.current.credentials for security in self._security)
         return list(dict.fromkeys(problem for one in logins if one and (problem := one.problem())))

@@ -54,6 +54,10 @@ class Role(Protocol):
     def peers(self) -> Peers | None: ...
 
     @property
+    def scram_logins(self) -> frozenset[str]:
+        """The SCRAM users as whom the broker logs in to other nodes."""
+
+    @property
     def replication(self) -> Replication | None:
         """Available after `host`."""
 

@@ -53,6 +53,7 @@ class Standalone:
     """
 
     peers = replication = isr_source = select_replica = failure = None
+    scram_logins: frozenset[str] = frozenset()
 
     def __init__(
         self,

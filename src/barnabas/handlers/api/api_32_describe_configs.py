@@ -9,6 +9,7 @@ Behaviour
 - Synonyms list every source of a value in order of precedence, and are returned only on request.
 - An unconfigured group or subscription has its defaults.
 - A broker resource must be this broker's id, or empty for the cluster-wide defaults.
+- A broker also returns the entries of `security/key_users.py`, if the request names them.
 Versions
 - 1 synonyms (KIP-226); 3 types and documentation (KIP-569). Broker loggers: KIP-412; client metrics: KIP-714;
   groups: KIP-848
@@ -38,6 +39,7 @@ from barnabas.handlers.request import NodeContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.protocol import messages
+from barnabas.security.key_users import BROKER_USERS_KEY, SUPER_USERS_KEY, encode_names
 
 _Config = messages.DescribeConfigsResponseDescribeConfigsResourceResult
 _ConfigCache = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], list[_Config]]
@@ -87,7 +89,7 @@ def _describe(
                 )
                 configs = made[same] = _configs(request, kind, entries, keys)
         else:
-            configs = _configs(request, kind, _entries(context, kind, name), keys)
+            configs = _configs(request, kind, _entries(context, kind, name, keys), keys)
     except ApiError as error:
         return _failed(resource, error)
     return messages.DescribeConfigsResponseDescribeConfigsResult(
@@ -120,7 +122,7 @@ def _configs(
     ]
 
 
-def _entries(context: NodeContext, kind: int, name: str) -> Sequence[ConfigEntry]:
+def _entries(context: NodeContext, kind: int, name: str, keys: frozenset[str]) -> Sequence[ConfigEntry]:
     services = context.services
     image = services.image
     match kind:
@@ -128,7 +130,7 @@ def _entries(context: NodeContext, kind: int, name: str) -> Sequence[ConfigEntry
             if not name:
                 return describe_cluster_default(image.config(ConfigResourceType.BROKER, ""))
             _check_own_id(name, services.node_id, "expected {} or empty string, but received {}")
-            return describe_broker(services.controller.broker_configs())
+            return [*describe_broker(services.controller.broker_configs()), *_key_users(context, keys)]
         case ConfigResourceType.BROKER_LOGGER:
             if not name:
                 raise ApiError(ErrorCode.INVALID_REQUEST, "Broker id must not be empty")
@@ -153,6 +155,20 @@ def _entries(context: NodeContext, kind: int, name: str) -> Sequence[ConfigEntry
             overrides = image.config(ConfigResourceType.GROUP, name)
             return describe_group(overrides, services.controller.broker_configs())
     raise ApiError(ErrorCode.INVALID_REQUEST, _MALFORMED)
+
+
+def _key_users(context: NodeContext, keys: frozenset[str]) -> list[ConfigEntry]:
+    services = context.services
+    names = {
+        SUPER_USERS_KEY: services.authorizer.super_users if services.authorizer else (),
+        BROKER_USERS_KEY: services.scram_logins,
+    }
+    source = ConfigSource.STATIC_BROKER_CONFIG
+    return [
+        ConfigEntry(name=key, value=encode_names(names[key]), source=source, read_only=True)
+        for key in names
+        if key in keys
+    ]
 
 
 def _check_own_id(name: str, node_id: int, why: str) -> None:
