@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.root import root
+from barnabas.client.lockouts import lockouts_of
 from barnabas.cluster import orphaned_tokens
 from barnabas.metadata.security_records import SecurityRecords
 from barnabas.protocol import messages as m
@@ -19,6 +20,7 @@ from harness.security import (
     PASSWORD,
     add_acls,
     client_properties,
+    sasl_listener,
     user_request,
     write_properties,
 )
@@ -109,7 +111,11 @@ def delete_itself(broker, port, tmp_path):
     wire = new_user(broker, "admin")
     config = write_properties(tmp_path / "admin.properties", client_properties("admin", SHA_256))
     arguments = ["users", "delete", "admin", "-b", f"127.0.0.1:{port}", "--command-config", config]
-    assert CliRunner().invoke(root, arguments).output == "Deleted user admin.\n"
+    for confirmation, status in ([], 2), (["--confirm", "other"], 1):
+        assert CliRunner().invoke(root, [*arguments, *confirmation]).exit_code == status
+        assert is_served(wire)
+    assert "this command logs in as this user" in CliRunner().invoke(root, arguments).output
+    assert CliRunner().invoke(root, [*arguments, "--confirm", "admin"]).output == "Deleted user admin.\n"
     assert wire.hung_up()
 
 
@@ -157,23 +163,125 @@ def test_a_deletion_takes_effect_on_every_broker_and_at_the_controller(tmp_path,
         delete_itself(one, one.port, tmp_path)
 
 
-@pytest.mark.parametrize(("misses", "requests", "errors"), [(0, 1, 0), (3, 4, 0), (99, 20, 1)])
-def test_a_token_that_the_controller_does_not_find_yet_is_expired_again(
-    monkeypatch, caplog, misses, requests, errors
+@pytest.mark.slow
+@pytest.mark.java
+def test_tokens_from_just_before_a_deletion_stay_revoked_after_a_restart_under_kafkas_controller(tmp_path):
+    protocols = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"
+    settings = KEY | USERS | {"listener.security.protocol.map": protocols}
+    settings["metadata.log.max.record.bytes.between.snapshots"] = "100"
+    cluster = Cluster(tmp_path, [BARNABAS], [KAFKA], overrides=settings)
+    node, port = cluster.brokers[1], cluster.reserve_port()
+    node.properties["listeners"] += f",SASL_PLAINTEXT://127.0.0.1:{port}"
+    with cluster:
+        with Broker(node.port, port) as broker:
+            eve = new_user(broker, "eve")
+            tokens = [eve.ask(m.CreateDelegationTokenRequest(max_lifetime_ms=-1), 3) for _ in range(10)]
+            assert {token.error_code for token in tokens} == {0}
+            assert alter(broker.admin, deletion("eve", SHA_256)) == 0
+        node.kill()
+        node.start()
+        with Broker(node.port, port) as broker:
+            for token in tokens:
+                with pytest.raises(AuthenticationError):
+                    broker.connect(credentials(token))
+
+
+@pytest.mark.parametrize(("misses", "errors"), [(0, 0), (3, 0), (99, 1)])
+def test_a_token_that_the_controller_does_not_find_is_expired_again_and_holds_back_no_other(
+    monkeypatch, caplog, misses, errors
 ):
     records, due, sent = SecurityRecords(), [], []
     records.replay(m.UserScramCredentialRecord(name="eve", mechanism=1), set())
-    records.replay(m.DelegationTokenRecord(owner="User:eve", token_id="new"), set())
+    for token_id in "new", "old":
+        records.replay(m.DelegationTokenRecord(owner="User:eve", token_id=token_id), set())
     records.replay(m.RemoveUserScramCredentialRecord(name="eve", mechanism=1), set())
 
-    def send(_kind, envelope, received):
-        sent.append(envelope)
-        code = ErrorCode.DELEGATION_TOKEN_NOT_FOUND if len(sent) <= misses else ErrorCode.NONE
-        due.append(lambda: received(code))
+    def send(_kind, _envelope, received):
+        sent.append(token_id := received.args[0])
+        is_missed = token_id == "new" and sent.count("new") <= misses
+        if not is_missed:
+            records.replay(m.RemoveDelegationTokenRecord(token_id=token_id), set())
+        due.append(lambda: received(ErrorCode.DELEGATION_TOKEN_NOT_FOUND if is_missed else ErrorCode.NONE))
 
     monkeypatch.setattr(orphaned_tokens, "_error_of", int)
     connector = SimpleNamespace(call_later=lambda _, call: due.append(call))
     tokens = orphaned_tokens.OrphanedTokens(SimpleNamespace(send=send, connector=connector), records, "key")
     while tokens.expire() or due:
         due.pop(0)()
-    assert (len(sent), caplog.text.count("refuses to remove")) == (requests, errors)
+    assert sent == ["new", "old", *["new"] * misses]
+    assert (records.delegation_tokens, caplog.text.count("refuses to remove")) == ({}, errors)
+
+
+def test_the_cure_for_a_leaked_password_of_the_only_super_user_ends_its_sessions_and_tokens(tmp_path):
+    def run(user, password, line, stdin=None, status=0):
+        config = write_properties(tmp_path / "client", client_properties(user, SHA_256, password))
+        return secured.cli(f"{line} --command-config {config}", "SASL_PLAINTEXT", stdin, status)
+
+    with Secured(tmp_path, KEY) as secured:
+        stolen = new_user(secured, "admin")
+        token = create(stolen)
+        run("admin", PASSWORD, "users create admin", "second")
+        run("admin", "second", "users create rescue", "spare")
+        run("admin", "second", "acls add --user rescue --cluster --operation all")
+        assert "no other super user" in run("rescue", "spare", "users delete admin", status=2)
+        run("rescue", "spare", "users delete admin --confirm admin")
+        run("rescue", "spare", "users create admin", "third")
+        run("admin", "third", "acls remove --user rescue")
+        run("admin", "third", "users delete rescue")
+        assert stolen.hung_up()
+        with pytest.raises(AuthenticationError):
+            secured.connect(credentials(token))
+
+
+def test_a_deletion_that_cannot_be_checked_needs_a_confirmation(tmp_path):
+    config = write_properties(tmp_path / "client", client_properties("alice"))
+    with Secured(tmp_path) as secured:
+        new_user(secured, "eve")
+        secured.cli("acls add --user alice --cluster --operation alter")
+        line = f"users delete eve --command-config {config}"
+        assert "cannot be checked" in secured.cli(line, "SASL_PLAINTEXT", status=2)
+        secured.cli("acls add --user alice --cluster --operation describe-configs")
+        secured.cli(line, "SASL_PLAINTEXT")
+
+
+@pytest.mark.extended
+def test_deleting_the_brokers_login_needs_a_confirmation_and_another_users_does_not(tmp_path):
+    settings = sasl_listener("INTERNAL") | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "inter.broker.listener.name": "INTERNAL",
+        "sasl.mechanism.inter.broker.protocol": SHA_512,
+        "sasl.enabled.mechanisms": SHA_512,
+    }
+    cluster = Cluster(tmp_path, [BARNABAS], overrides=settings)
+    node = cluster.brokers[1]
+    node.properties["listeners"] += f",INTERNAL://127.0.0.1:{cluster.reserve_port()}"
+
+    def run(*arguments):
+        return CliRunner().invoke(root, ["users", *arguments, "-b", node.bootstrap], input="password")
+
+    with cluster:
+        assert run("create", "admin").exit_code == run("create", "eve").exit_code == 0
+        eventually(lambda: "eve" in run("list").output, "the users")
+        assert "the brokers log in to each other as this user" in run("delete", "admin").output
+        assert run("delete", "eve").exit_code == 0
+        assert "admin" in run("list").output
+
+
+@pytest.mark.parametrize(
+    ("own", "scram_users", "super_users", "count"),
+    [
+        (Credentials(SHA_256, "bob"), "ann bob", "ann bob", 0),
+        (Credentials(SHA_256, "bob"), "ann bob", "", 0),
+        (Credentials("PLAIN", "ann"), "ann", "ann", 0),
+        (None, "ann", "ann ANONYMOUS", 0),
+        (Credentials(SHA_256, "ann"), "ann bob", "ann bob", 1),
+        (Credentials(SHA_256, "id", is_delegation_token=True), "ann", "", 1),
+        (Credentials(SHA_256, "bob"), "ann bob", "ann never-created", 1),
+        (Credentials(SHA_256, "bob"), "ann bob broker", "ann broker", 1),
+        (Credentials(SHA_256, "bob"), "ann bob", "ann ANONYMOUS", 1),
+        (Credentials(SHA_256, "ann"), "ann", "ann", 2),
+    ],
+)
+def test_a_deletion_is_questioned_only_if_it_can_lock_someone_out(own, scram_users, super_users, count):
+    principals = [f"User:{name}" for name in super_users.split()]
+    assert len(list(lockouts_of("ann", own, scram_users.split(), principals, ["broker"]))) == count

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.retries import next_backoff
 from barnabas.client.errors import error_name
 from barnabas.cluster.envelope import body_of, envelope_of
 from barnabas.cluster.quorum import Quorum
@@ -25,29 +26,37 @@ _log = logging.getLogger(__name__)
 _VERSION: Final = 2
 """Every KRaft controller with tokens has it."""
 
-_TRIES_MAX: Final = 20
-_RETRY_MS: Final = 500
+_BACKOFF_MS_MIN: Final = 250
 """Apache Kafka's controller looks for a token in a cache that lags, so it may not find one that is new."""
+
+_BACKOFF_MS_MAX: Final = 30_000
 
 
 class OrphanedTokens:
-    """Sends ExpireDelegationToken requests, one at a time, until the controller has responded to each."""
+    """Sends ExpireDelegationToken requests, one at a time, until the metadata has none of the tokens left.
+
+    A round asks once for each token, so one that the controller refuses holds back no other.
+    """
 
     def __init__(self, quorum: Quorum, records: SecurityRecords, secret_key: str) -> None:
         self._quorum = quorum
         self._records = records
         self._secret_key = secret_key
-        self._answered: set[str] = set()
+        self._asked: set[str] = set()  # in this round
+        self._reported: set[str] = set()
         self._is_busy = False
-        self._tries = 0
+        self._is_round_due = False
+        self._backoff_ms = _BACKOFF_MS_MIN
 
     def expire(self) -> None:
         """Send the next request, unless one is in flight. Call it after each change of the metadata."""
         if self._is_busy or not self._secret_key:
             return
-        self._answered &= self._records.orphaned_tokens
-        token_id = min(self._records.orphaned_tokens - self._answered, default=None)
+        orphaned = self._records.orphaned_tokens
+        self._reported &= orphaned
+        token_id = min(orphaned - self._asked, default=None)
         if token_id is None:
+            self._end_round()
             return
         from barnabas.security.delegation import token_hmac  # noqa: PLC0415 - rarely needed
 
@@ -59,21 +68,31 @@ class OrphanedTokens:
         envelope = envelope_of(owner, header + request.encode(_VERSION))
         self._quorum.send("requests", envelope, partial(self._received, token_id))
 
+    def _end_round(self) -> None:
+        if not self._records.orphaned_tokens:
+            self._asked.clear()
+            self._backoff_ms = _BACKOFF_MS_MIN
+        elif not self._is_round_due:
+            self._is_round_due = True
+            self._quorum.connector.call_later(self._backoff_ms, self._begin_round)
+            self._backoff_ms = next_backoff(self._backoff_ms, _BACKOFF_MS_MIN, _BACKOFF_MS_MAX)
+
+    def _begin_round(self) -> None:
+        self._is_round_due = False
+        self._asked.clear()
+        self.expire()
+
     def _received(self, token_id: str, response: Any) -> None:
         self._is_busy = False
         if response is not None:
-            code, is_left = _error_of(response), token_id in self._records.orphaned_tokens
-            self._tries += 1
-            if code == ErrorCode.DELEGATION_TOKEN_NOT_FOUND and is_left and self._tries < _TRIES_MAX:
-                self._is_busy = True
-                self._quorum.connector.call_later(_RETRY_MS, partial(self._received, token_id, None))
-                return
-            self._tries = 0
-            self._answered.add(token_id)
-            if code and is_left:
+            self._asked.add(token_id)
+            code = _error_of(response)
+            may_lag = code == ErrorCode.DELEGATION_TOKEN_NOT_FOUND and self._backoff_ms < _BACKOFF_MS_MAX
+            if code and not may_lag and token_id in self._records.orphaned_tokens - self._reported:
+                self._reported.add(token_id)
                 _log.error(
                     "the controller refuses to remove the delegation token %s of a deleted user (%s), so "
-                    "other brokers, or this one after a restart, may accept it until it expires",
+                    "other brokers, or this one after a restart, may accept it in the meantime",
                     token_id,
                     error_name(code),
                 )
