@@ -4,11 +4,13 @@ import errno
 
 import pytest
 
+from barnabas.base import broker_files
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import StartError
 from barnabas.storage.deletions import remove_tree
+from barnabas.system.disk import write_file_durably
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from harness.sim.disk import MemoryDisk
@@ -80,6 +82,11 @@ def remove_segments(stage):
     stage.disks[1].unlink(f"{PARTITION}/{0:020d}.log")
 
 
+def restore_with_corrupt_last_run(stage):
+    restore(stage)
+    write_file_durably(stage.disks[1], f"/data/{broker_files.LAST_RUN.name}", bytes(100))
+
+
 def swap(disk, one, other):
     for source, target in ((one, "/x"), (other, one), ("/x", other)):
         disk.rename(source, target)
@@ -89,6 +96,7 @@ LOSSES = {
     remove_segments: "has no segments",
     unmount: "/data is empty",
     restore: "older than this broker's last run",
+    restore_with_corrupt_last_run: "older than this broker's last run",
     remove_partition: "the directory of orders-0 is missing",
     remove_topic_id: "has no topic id",
 }

@@ -14,6 +14,7 @@ from barnabas.protocol import messages as m
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.client import Credentials
 from barnabas.security.sasl.scram import SCRAM
+from barnabas.timing.steps import StepRunner
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.security import (
     AUTHORIZER,
@@ -210,6 +211,28 @@ def test_a_token_that_the_controller_does_not_find_is_expired_again_and_holds_ba
         due.pop(0)()
     assert sent == ["new", "old", *["new"] * misses]
     assert (records.delegation_tokens, caplog.text.count("refuses to remove")) == ({}, errors)
+
+
+@pytest.mark.parametrize(("removed_after", "left"), [(5, set()), (10**6, {"eve"})])
+def test_a_deletion_waits_a_limited_time_for_the_removal_of_its_users_tokens(removed_after, left):
+    records, due, results = SecurityRecords(), [], []
+    for user in "eve", "other":
+        records.replay(m.UserScramCredentialRecord(name=user, mechanism=1), set())
+        records.replay(m.DelegationTokenRecord(owner=f"User:{user}", token_id=user), set())
+        records.replay(m.RemoveUserScramCredentialRecord(name=user, mechanism=1), set())
+    connector = SimpleNamespace(call_later=lambda _, call: due.append(call))
+    tokens = orphaned_tokens.OrphanedTokens(SimpleNamespace(connector=connector), records, "key")
+
+    def delete():
+        results.append((yield from tokens.wait_for_removal(["eve", "without-tokens"])))
+
+    StepRunner().run(delete())
+    for polls, resume in enumerate(due):  # each poll appends the next
+        assert not results
+        if polls == removed_after:
+            records.replay(m.RemoveDelegationTokenRecord(token_id="eve"), set())
+        resume()
+    assert results == [left]
 
 
 def test_the_cure_for_a_leaked_password_of_the_only_super_user_ends_its_sessions_and_tokens(tmp_path):

@@ -1,12 +1,14 @@
 """Asks the controller to remove the delegation tokens of deleted users.
 
 Apache Kafka's controllers keep such tokens. A broker refuses them as soon as it replays the deletion, but a
-snapshot does not show that a user was deleted. So each broker expires them in their owner's name.
+snapshot does not show that a user was deleted. So each broker expires them in their owner's name, and
+the broker that forwarded the deletion reports success only once they are gone.
 """
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final
 
@@ -20,6 +22,7 @@ from barnabas.metadata.security_records import SecurityRecords
 from barnabas.protocol import frames
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.timing.steps import Steps, wait_for
 
 _log = logging.getLogger(__name__)
 
@@ -30,6 +33,9 @@ _BACKOFF_MS_MIN: Final = 250
 """Apache Kafka's controller looks for a token in a cache that lags, so it may not find one that is new."""
 
 _BACKOFF_MS_MAX: Final = 30_000
+_POLL_MS: Final = 50
+_WAIT_MS: Final = 20_000
+"""Below the request timeout of Java's admin client and of the `barnabas` commands."""
 
 
 class OrphanedTokens:
@@ -67,6 +73,18 @@ class OrphanedTokens:
         self._is_busy = True
         envelope = envelope_of(owner, header + request.encode(_VERSION))
         self._quorum.send("requests", envelope, partial(self._received, token_id))
+
+    def wait_for_removal(self, users: Iterable[str]) -> Steps[set[str]]:
+        """Wait a limited time for the removal of deleted users' tokens. Return who still has any."""
+        records, left = self._records, set(users) if self._secret_key else set()
+        for _ in range(_WAIT_MS // _POLL_MS):
+            left = {user for user in left if not records.orphaned_tokens.isdisjoint(records.tokens_of(user))}
+            if not left:
+                break
+            yield from wait_for(
+                lambda resume: self._quorum.connector.call_later(_POLL_MS, partial(resume, None))
+            )
+        return left
 
     def _end_round(self) -> None:
         if not self._records.orphaned_tokens:

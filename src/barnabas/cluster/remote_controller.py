@@ -69,7 +69,7 @@ class RemoteController:
         self._static = settings.static_values
         self._subscribers: list[Subscriber] = [self.membership.metadata_changed]
         secret_key = settings.text("delegation.token.secret.key") or ""
-        self._orphaned_tokens = OrphanedTokens(quorum, self.image.security, secret_key)
+        self.orphaned_tokens = OrphanedTokens(quorum, self.image.security, secret_key)
         self._creating: set[str] = set()
         self._last_refusal: str | None = None
         self._spare_ids: range | None = None
@@ -104,7 +104,7 @@ class RemoteController:
             self.deleted_topic_ids |= delta.topic_ids_deleted
         for subscriber in self._subscribers:
             subscriber(delta, self.image)
-        self._orphaned_tokens.expire()
+        self.orphaned_tokens.expire()
 
     def stop(self) -> None:
         self.quorum.close()

@@ -102,6 +102,7 @@ def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
     special: dict[int, Serve] = {
         **dict.fromkeys(_CONFIGS, _alter_configs),
         ApiKey.CREATE_TOPICS: _create_topics,
+        ApiKey.ALTER_USER_SCRAM_CREDENTIALS: _alter_credentials,
         ApiKey.CREATE_DELEGATION_TOKEN: _create_token,
         ApiKey.RENEW_DELEGATION_TOKEN: _change_token,
         ApiKey.EXPIRE_DELEGATION_TOKEN: _change_token,
@@ -136,6 +137,25 @@ def _with_flush_messages(body: bytes, version: int, value: str, source: ConfigSo
             if config.name == "flush.messages" and is_inherited and config.value != value:
                 config.value, config.config_source = value, source
     return response.encode(version)
+
+
+def _alter_credentials(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
+    """Report a user's deletion only once its tokens are gone, which a restart would otherwise bring back."""
+    body = yield from forward(controller, context, request, context.api_version)
+    if not (request.deletions and controller.image.security.orphaned_tokens):
+        context.respond_encoded(body)
+        return
+    decode = partial(messages.AlterUserScramCredentialsResponse.decode, body, context.api_version)
+    response = yield from in_thread(decode)
+    deleted = {one.name for one in request.deletions}
+    succeeded = {one.user: one for one in response.results if one.user in deleted and not one.error_code}
+    for user in (yield from controller.orphaned_tokens.wait_for_removal(succeeded)):
+        succeeded[user].error_code = ErrorCode.UNKNOWN_SERVER_ERROR
+        succeeded[user].error_message = (
+            "The user is deleted, but the controller has not removed its delegation tokens yet. The broker "
+            "keeps trying, and its log says why that fails."
+        )
+    context.respond(response)
 
 
 def _create_token(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
