@@ -33,7 +33,7 @@ from barnabas.config.tiered_checks import topic_problem
 from barnabas.config.value_types import LIST, ConfigTable, value_text
 from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataImage
 from barnabas.metadata.records import VersionedRecord
-from barnabas.metadata.topic_names import dead_letter_name_problem, validate_topic_name
+from barnabas.metadata.topic_names import DEAD_LETTER_PREFIX, dead_letter_name_problem, validate_topic_name
 from barnabas.protocol import messages
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
@@ -327,7 +327,8 @@ def _check_dead_letter_name(
     is_new = name != before.get(DEAD_LETTER_TOPIC, "").strip()
     if not (name and is_new and context.is_broker) or context.brokers.value("compatibility.strict")[0]:
         return
-    if problem := dead_letter_name_problem(name, context.brokers):
+    prefix = str(context.brokers.value(DEAD_LETTER_PREFIX)[0] or "")
+    if problem := dead_letter_name_problem(name, prefix):
         raise ApiError(ErrorCode.INVALID_CONFIG, f"{DEAD_LETTER_TOPIC}: {problem}")
 
 

@@ -8,10 +8,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.config.definitions import BrokerConfigs
 
 TOPIC_NAME_LENGTH_MAX: Final = 249
-_DEAD_LETTER_PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
+DEAD_LETTER_PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 _LEGAL: Final = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")
 
 
@@ -36,11 +35,10 @@ def validate_topic_name(name: str) -> None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
 
 
-def dead_letter_name_problem(name: str, brokers: BrokerConfigs) -> str | None:
+def dead_letter_name_problem(name: str, prefix: str) -> str | None:
     """Return why a broker writes no dead letters to a topic of this name, or None if it does (KIP-1191)."""
-    prefix = str(brokers.value(_DEAD_LETTER_PREFIX)[0] or "")
     if name.startswith("__") or not name.startswith(prefix):
-        return f"the name {name} must begin with {prefix!r} ({_DEAD_LETTER_PREFIX}) and not with '__'"
+        return f"the name {name} must begin with {prefix!r} ({DEAD_LETTER_PREFIX}) and not with '__'"
     return f"{name!r} is not a valid topic name" if topic_name_problem(name) else None
 
 

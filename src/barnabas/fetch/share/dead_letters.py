@@ -29,7 +29,7 @@ from barnabas.fetch.service import FetchService
 from barnabas.fetch.share.dead_letter_batch import BATCH_BYTES, Letter, build_letters
 from barnabas.fetch.share.partition import Send, SharePartition
 from barnabas.metadata.image import ConfigResourceType
-from barnabas.metadata.topic_names import dead_letter_name_problem
+from barnabas.metadata.topic_names import DEAD_LETTER_PREFIX, dead_letter_name_problem
 from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.produce import AppendPartition
@@ -115,6 +115,7 @@ class DeadLetterQueues:
     def configs_changed(self) -> None:
         """Read the broker's configs, and forget the groups that have none any more."""
         brokers = self._controller.broker_configs()
+        self._prefix = str(brokers.value(DEAD_LETTER_PREFIX)[0] or "")
         self._may_create = bool(brokers.value("errors.deadletterqueue.auto.create.topics.enable")[0])
         self._logged_ms.clear()
         for group_id in list(self._counts):
@@ -205,7 +206,7 @@ class DeadLetterQueues:
         """Return why a topic may not be a dead letter queue, or None if it may."""
         if not topic:
             return f"{DEAD_LETTER_TOPIC} is no longer set"
-        if refusal := dead_letter_name_problem(topic, self._controller.broker_configs()):
+        if refusal := dead_letter_name_problem(topic, self._prefix):
             return refusal
         if topic in self._image.topics:
             enabled = self._image.config(ConfigResourceType.TOPIC, topic).get(_ENABLE, "false")
