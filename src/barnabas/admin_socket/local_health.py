@@ -47,6 +47,8 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     # Reads and other directories are still served, and shared storage would make all brokers unready at once.
     problems += filter(None, map(hang_notice, services.logs.directories))
     problems += local.login_problems()  # all brokers may share the key, and their tickets still work
+    if services.replication is not None:  # one failed leader must not make all its followers unready
+        problems += services.replication.copy_problems()
     if services.timeline.hold is not None:
         problems.append(str(services.timeline.hold))
     damaged = sorted(

@@ -72,6 +72,7 @@ class Following:
     Attributes:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: how far the log end offset is below the leader's high watermark.
+        awaited_until_ms: it had no lag lately, so until then the leader's high watermark may wait for it.
         is_paused: requests leave it out until `_resume`.
         has_prepared: its last records were dropped for `_prepare_write`, so the next are appended.
         is_restoring: the replica's state is being rebuilt from tiered storage.
@@ -88,6 +89,7 @@ class Following:
     leader_epoch: int
     requested: int = -1
     lag: int = 0
+    awaited_until_ms: int = -1
     backoff_ms: int = 0
     is_paused: bool = False
     has_prepared: bool = False
@@ -123,6 +125,7 @@ class ReplicaFetcher:
 
     Attributes:
         following: the fetch states, by topic id and partition.
+        failure: why whole requests fail, once a retry has failed too.
     """
 
     def __init__(
@@ -139,6 +142,7 @@ class ReplicaFetcher:
         accepted_loss: Callable[[Partition], AcceptedLoss | None] = lambda _: None,
     ) -> None:
         self.following: dict[Key, Following] = {}
+        self.failure: str | None = None
         self._leader_id = leader_id
         self._peers = peers
         self._throttle = throttle
@@ -310,7 +314,8 @@ class ReplicaFetcher:
             yield from wait_for(lambda resume: log.watch.add(_Wakeup(resume)))
 
     def _pause_if_throttled(self, one: Following) -> bool:
-        if wait_ms := self._throttle.wait_ms(one.partition, self._replicas.local_id):
+        wait_ms = self._throttle.wait_ms(one.partition, self._replicas.local_id)
+        if wait_ms and self._replicas.clock.monotonic_ms() > one.awaited_until_ms:
             one.is_paused, one.requested = True, -1
             self._call_later(wait_ms, partial(self._resume, one))
         return one.is_paused
@@ -331,6 +336,7 @@ class ReplicaFetcher:
                     self._leader_id,
                     why,
                 )
+            self.failure = why if self._backoff_ms else None
             stuck = [one for one in self.following.values() if self._keeps_failing(one) and not one.problem]
             for one in stuck:
                 one.problem = why
@@ -345,7 +351,7 @@ class ReplicaFetcher:
             self._backoff_ms = self._next_backoff_ms(self._backoff_ms)
             self._call_later(self._backoff_ms, self._fetch)
             return
-        self._backoff_ms = 0
+        self._backoff_ms, self.failure = 0, None
         request.session_id = response.session_id
         request.session_epoch = (
             next_session_epoch(request.session_epoch) if response.session_id else INITIAL_EPOCH
@@ -455,6 +461,8 @@ class ReplicaFetcher:
         if log.log_start_offset != one.reported_start:  # a purge waits for it
             self._changed[one.key] = None
         one.lag = max(0, data.high_watermark - log.log_end_offset)
+        if not one.lag and self._throttle.is_set:
+            one.awaited_until_ms = self._replicas.clock.monotonic_ms() + self._lag_max_ms
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
         one.has_fetched = True
 

@@ -46,6 +46,10 @@ class ReplicaFetchers:
         for fetcher in self._fetchers.values():
             yield from fetcher.following.values()
 
+    def failures(self) -> dict[int, str]:
+        """Return why fetches fail, by leader."""
+        return {slot[0]: one.failure for slot, one in sorted(self._fetchers.items()) if one.failure}
+
     def partition_changed(self, partition: Partition) -> None:
         """Start, move or stop the fetching of a partition according to its leader and state."""
         if self._is_closed:

@@ -119,6 +119,12 @@ class Replication:
         problems = ["the controller has fenced this broker"] if self.controller.membership.is_fenced else []
         return problems + (["no active controller is reachable"] if self.controller.observer.failures else [])
 
+    def copy_problems(self) -> list[str]:
+        """Return why this broker copies nothing from a leader. It still serves what it leads."""
+        return [
+            f"cannot fetch from broker {leader}: {why}" for leader, why in self.fetchers.failures().items()
+        ]
+
     def statistics(self) -> dict[str, int]:
         """Return replication metrics. Takes time proportional to the partitions."""
         led = (

@@ -1,7 +1,8 @@
 """Replication throttles (KIP-73).
 
-All traffic of the listed replicas counts against the rate, but only replicas outside the ISR are held back,
-so a throttle never shrinks an ISR. As in Kafka, the rate counts from the first byte after an idle window.
+All traffic of the listed replicas counts against the rate, but no replica is held back for which the high
+watermark waits. So a throttle neither shrinks an ISR nor stalls producers. As in Kafka, the rate counts from
+the first byte after an idle window.
 While traffic flows, up to one sample is saved, because a fetch that is held back waits longer than it must.
 """
 
@@ -59,6 +60,9 @@ class ReplicationThrottle:
         if self._bucket is None or follower_id in replicas.isr or follower_id in replicas.proposed:
             return 0
         if not self._is_listed(partition.topic, partition.partition):
+            return 0
+        follower = replicas.followers.get(follower_id)
+        if follower is not None and replicas.awaits(follower, partition.log.log_end_offset):
             return 0
         return min(self._bucket.wait_ms(self._now_ms()), RECHECK_MS)
 
