@@ -1,6 +1,7 @@
 """SASL and TLS between nodes, forwarded requests, and replication throttles."""
 
 import itertools
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -11,12 +12,14 @@ from barnabas.protocol import frames
 from barnabas.protocol import messages as m
 from barnabas.security.sasl.client import Credentials
 from harness.certificates import Certificates
-from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, topic_request
 from harness.security import AUTHORIZER, acl_request, add_acls, log_in, sasl_listener, set_quota, user_request
 from harness.waiting import poll
 from harness.wire import Wire
+from tests.cluster import requests
 
 pytestmark = pytest.mark.timeout(600)
+DENIED = {ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 WITH_KAFKA = [pytest.mark.slow, pytest.mark.java]
 
 
@@ -48,6 +51,36 @@ def test_a_topic_is_auto_created_with_the_rights_of_the_client_that_asks_for_it(
 
             eventually(lambda: error_of("hers") == 0, "the topic", 30)
             assert error_of("his") == ErrorCode.TOPIC_AUTHORIZATION_FAILED
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("controller", [BARNABAS, pytest.param(KAFKA, marks=WITH_KAFKA)])
+def test_a_broker_lets_no_forbidden_change_through_to_a_controller_without_an_authorizer(
+    tmp_path, controller
+):
+    cluster = Cluster(tmp_path, [BARNABAS], [controller])
+    broker, port = cluster.brokers[1], cluster.reserve_port()
+    broker.properties |= AUTHORIZER | sasl_listener("CLIENTS", "alice")
+    broker.properties |= {
+        "listeners": f"{broker.properties['listeners']},CLIENTS://127.0.0.1:{port}",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "allow.everyone.if.no.acl.found": "false",
+        "super.users": "User:ANONYMOUS",
+    }
+    with cluster, Wire(port) as alice:
+        cluster.create_topic("orders", [(1,)])
+        log_in(alice, "alice")
+        for request, version in (
+            (m.DeleteTopicsRequest(topic_names=["orders"], timeout_ms=1000), 5),
+            (topic_request("hers", [(1,)]), 7),
+            (user_request("admin", "SCRAM-SHA-512"), 0),
+            (acl_request("alice allow all topic *"), 3),
+            (requests.reassign("orders", 0, [1]), 0),
+            (m.UnregisterBrokerRequest(broker_id=1), 0),
+        ):
+            codes = re.findall(r"error_code=(?:<\w+\.\w+: )?(\d+)", repr(alice.ask(request, version)))
+            assert {int(code) for code in codes} & DENIED, request
+        assert len(cluster.partitions()) == 1
 
 
 @pytest.mark.extended

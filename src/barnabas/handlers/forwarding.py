@@ -1,7 +1,8 @@
 """In a cluster, admin requests that need the active controller go to it in an Envelope (KIP-590).
 
-The controller authorizes and executes them. The response is held until this broker's image has the change,
-so a client that stays with one broker reads its own writes.
+The controller authorizes and executes them. This broker checks the ACLs first, because a controller without
+an authorizer would allow everything. The response is held until this broker's image has the change, so a
+client that stays with one broker reads its own writes.
 """
 
 from __future__ import annotations
@@ -115,14 +116,22 @@ def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
 
 
 def _relay(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
-    context.respond_encoded((yield from forward(controller, context, request, context.api_version)))
+    yield from _pass_on(context, (yield from forward(controller, context, request, context.api_version)))
+
+
+def _pass_on(context: RequestContext, body: bytes) -> Steps[None]:
+    if context.is_whole:
+        context.respond_encoded(body)
+    else:  # the ACL checks amend it
+        decode = partial(context.spec.response.decode, body, context.api_version)
+        yield from context.respond_large((yield from in_thread(decode)))
 
 
 def _create_topics(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
     body = yield from forward(controller, context, request, context.api_version)
     value, source = controller.broker_configs().value(FLUSH_MESSAGES)
     correct = partial(_with_flush_messages, body, context.api_version, str(value), source)
-    context.respond_encoded((yield from in_thread(correct)))
+    yield from _pass_on(context, (yield from in_thread(correct)))
 
 
 def _with_flush_messages(body: bytes, version: int, value: str, source: ConfigSource) -> bytes:

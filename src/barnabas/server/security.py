@@ -176,12 +176,13 @@ def _guarded_handle(services: NodeServices) -> Handle:
 
     rules = RULES if isinstance(services, BrokerServices) else CONTROLLER_RULES
     table = {int(key): rule if services.authorizer else () for key, rule in rules.items()}
-    if services.quotas is not None:
-        table |= {key: table[key] + guards for key, guards in MUTATION_GUARDS.items()}
+    forwarded: Sequence[int] = ()
     if isinstance(services, BrokerServices) and services.peers is not None:
         from barnabas.handlers.forwarding import FORWARDED
 
-        table |= dict.fromkeys(FORWARDED, ())  # the controller checks them
+        forwarded = FORWARDED  # the controller applies the quota; their ACLs are checked here too
+    if services.quotas is not None:
+        table |= {key: table[key] + guards for key, guards in MUTATION_GUARDS.items() if key not in forwarded}
 
     def handle(context: NodeContext, request: Message) -> Message | None:
         route = context.served.route
