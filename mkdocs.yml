@@ -49,6 +49,7 @@ nav:
           - docs/guides/single-node.md
           - docs/guides/container.md
           - docs/guides/cluster.md
+          - docs/guides/growing.md
           - docs/guides/configuration.md
           - docs/guides/migration.md
       - Control access:
@@ -99,6 +100,7 @@ nav:
       - docs/reference/recovery.md
       - docs/reference/files.md
       - docs/reference/redrive.md
+      - docs/reference/cluster-commands.md
       - docs/reference/errors.md
       - docs/reference/group-diagnosis.md
   - Performance:

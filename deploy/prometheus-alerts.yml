@@ -81,10 +81,26 @@ groups:
         expr: >-
           last_over_time(barnabas_last_backup_timestamp_seconds[5m]) == 0
           or time() - last_over_time(barnabas_last_backup_timestamp_seconds[5m]) > 26 * 3600
+          or up{job="barnabas"} == 1 unless on (job, instance) last_over_time(barnabas_last_backup_timestamp_seconds[5m])
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: No backup is newer than 26 hours. Read `journalctl -u barnabas-backup`.
+          summary: No backup is newer than 26 hours. Read `journalctl -u barnabas-backup`. A cluster needs another kind of backup.
+
+      # Each broker of a cluster has its own verdict, and the worst one counts.
+      - alert: BarnabasClusterRefusing
+        expr: max by (job) (last_over_time(barnabas_cluster_health[5m])) == 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster refuses work. Run `barnabas cluster health`.
+
+      - alert: BarnabasClusterAtRisk
+        expr: max by (job) (last_over_time(barnabas_cluster_health[5m])) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: One more failure would stop the cluster's work. Run `barnabas cluster health`.
 
       # One series for each group, so that another cause or coordinator does not restart `for`:
       # 3 is stuck, 2 behind, 1 waiting records that cannot be judged, 0.5 catching up, and 0 anything else.

@@ -85,6 +85,7 @@ AREAS_OF_PACKAGE = {
     "testing": "testing",
     "tiered": "server",
     "timing": "simulation",
+    "upkeep": "cluster",
     "web": "server",
 }
 """Package -> the areas that are nearest to it, the nearest first. `./dev test --changed` recommends them.

@@ -266,6 +266,16 @@ PROGRAMS = {
         " letters have values of 200 bytes, in six partitions. The file has JSON lines of that size, and"
         " the check refuses its last line, so nothing is sent.",
     ),
+    "upkeep": Program(
+        title="Cluster commands at two sizes",
+        module="benchmarks.upkeep",
+        syncs=UNSYNCED,
+        quick_options="--quick",
+        method="Four Barnabas brokers run under the embedded controller, and three of them have every"
+        " partition, in topics of ten. Each command is timed from its launch, and the table has the median of"
+        " five runs. The last row times only the planner, for a cluster that grows from 20 to 30 brokers in"
+        " three racks.",
+    ),
     "console": Program(
         title="Web console",
         module="benchmarks.console",

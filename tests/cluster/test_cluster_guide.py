@@ -295,8 +295,8 @@ def test_the_controller_of_a_converted_standalone_broker_accepts_another(site):
         pass
     (first.root / "var/lib").mkdir(parents=True)
     alone.data_dir.rename(first.localize("/var/lib/barnabas"))
-    convert, _ = blocks("Growing a standalone broker")
-    printed = first.run(f"/opt/barnabas/bin/{convert}")
+    options = "--controller-dir /var/lib/kafka-controller --controller-address kafka1:9093"
+    printed = first.run(f"/opt/barnabas/bin/barnabas cluster convert /var/lib/barnabas {options}")
     first.run("sudo systemctl enable --now kafka-controller")
     first.run(START_BROKER)
     site.variables["CLUSTER_ID"] = first.units["barnabas"].ask(m.DescribeClusterRequest()).cluster_id

@@ -1,5 +1,6 @@
 """`barnabas cluster convert`: from a standalone directory to a cluster."""
 
+import os
 import random
 from contextlib import closing, suppress
 from itertools import count
@@ -7,17 +8,22 @@ from itertools import count
 import pytest
 from click.testing import CliRunner
 from confluent_kafka import Consumer, Producer, TopicPartition
+from cryptography.hazmat.primitives import serialization
 
 from barnabas.cli.root import root
+from barnabas.config.java_properties import format_properties, parse_properties
+from barnabas.config.settings import load_settings
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
-from barnabas.operations.offline.conversion import convert
+from barnabas.operations.offline.conversion import Conversion
 from harness.broker import BarnabasBroker
+from harness.certificates import Certificates
 from harness.cluster import BARNABAS, KAFKA, QUICK, TIMEOUT_S, Cluster, eventually
+from harness.security import AUTHORIZER
 from harness.sim.disk import MemoryDisk
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
-from tests.cluster.stage import Stage, values_of
+from tests.cluster.stage import TOPIC, Stage, values_of
 from tests.support.seeded_entropy import SeededEntropy
 
 
@@ -25,12 +31,12 @@ class PowerLossError(Exception):
     pass
 
 
-def standalone(stage):
+def standalone(stage, **settings):
     """Replace the cluster with broker 1 alone, on a disk that the controller shares."""
     for node_id in (1, 2, 3, CONTROLLER):
         stage.kill(node_id)
     stage.disks = dict.fromkeys((1, CONTROLLER), MemoryDisk(stage.clock))
-    stage.start(1, process_roles="broker,controller", controller_quorum_voters="")
+    stage.start(1, process_roles="broker,controller", controller_quorum_voters="", **settings)
     stage.create([(1,)])
     stage.produce(b"kept")
     return stage.disks[1]
@@ -38,15 +44,8 @@ def standalone(stage):
 
 def run(stage, target="/controller", node_id=CONTROLLER):
     endpoint = Endpoint(name="CONTROLLER", host="localhost", port=CONTROLLER)
-    convert(
-        "/data",
-        target,
-        node_id,
-        endpoint,
-        disk=stage.disks[1],
-        clock=stage.clock,
-        entropy=SeededEntropy(stage.random),
-    )
+    conversion = Conversion("/data", target, node_id, endpoint, disk=stage.disks[1])
+    conversion.run(clock=stage.clock, entropy=SeededEntropy(stage.random))
 
 
 @pytest.mark.extended
@@ -98,6 +97,86 @@ def test_conversion_refuses_a_locked_or_crashed_source_and_an_unusable_controlle
             with pytest.raises(MetadataError, match=said):
                 run(stage, *arguments)
         assert sorted(disk.list_dir("/")) == ["data", "taken"]
+
+
+@pytest.mark.parametrize("has_config", [False, True])
+def test_a_broker_without_the_nodes_retention_keeps_its_records_too(has_config):
+    kept = {"log_retention_hours": -1, "log_cleaner_delete_retention_ms": 10**10}
+    with Stage() as stage:
+        disk = standalone(stage, **kept)
+        stage.stop(1)
+        endpoint = Endpoint(name="CONTROLLER", host="localhost", port=CONTROLLER)
+
+        def convert(*overrides):
+            settings = load_settings(overrides=["node.id=1", *overrides], environ={}) if has_config else None
+            conversion = Conversion("/data", "/c", CONTROLLER, endpoint, settings=settings, disk=disk)
+            return conversion.run(clock=stage.clock, entropy=SeededEntropy(stage.random))
+
+        if has_config:
+            with pytest.raises(MetadataError, match="older records would be deleted"):
+                convert()
+            assert not disk.exists("/c")
+        stored = convert(*(f"{name.replace('_', '.')}={value}" for name, value in kept.items()))
+        assert stored == {"log.retention.ms": "-1", "log.cleaner.delete.retention.ms": str(10**10)}
+        stage.start(CONTROLLER, log_dirs="/c")
+        stage.start(1, **kept)
+        stage.start(2)
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2]))
+        stage.wait_for_isr(1, 2)
+        assert stage.replica(2).log.config.retention_ms == -1
+
+
+@pytest.mark.extended
+def test_convert_changes_nothing_before_it_can_write_files_that_work(tmp_path):
+    certificates, config = Certificates(tmp_path / "tls"), tmp_path / "server.properties"
+    key = serialization.load_pem_private_key(certificates.server.private_key_pem.bytes(), None)
+    with BarnabasBroker(tmp_path) as alone:
+        pass
+
+    def convert(*options):
+        settings = AUTHORIZER | {"ssl.keystore.type": "PEM", "ssl.keystore.location": certificates.keystore}
+        config.write_text(
+            format_properties(settings | {"listeners": "SSL://127.0.0.1:9093", "num.partitions": 7})
+        )
+        own = "--config", config, "--controller-dir", tmp_path / "c", "--execute"
+        line = ["cluster", "convert", alone.data_dir, *own, "--controller-address=127.0.0.1:9094", *options]
+        return CliRunner().invoke(root, list(map(str, line)), catch_exceptions=False)
+
+    assert "PKCS #8" in convert().stderr
+    pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    certificates.keystore.write_bytes(
+        key.private_bytes(*pkcs8) + certificates.server.cert_chain_pems[0].bytes()
+    )
+    for options, said in (
+        (["--controller-address=localhost:9093"], "port 9093 is that of listener SSL"),
+        (["--replication-port=9094"], "port 9094"),
+        (["--broker=kafka2"], "other machines cannot reach 127.0.0.1"),
+        (["--broker=127.0.0.1"], "a host of its own"),
+        (["--broker=127.0.0.2", "--controller-id=2"], "node id 2"),
+        (["--controller-address=other.example:9094"], "certificate for other.example"),
+    ):
+        assert said in convert(*options).stderr
+        assert not {"c", "cluster"} & set(os.listdir(tmp_path))
+    if os.geteuid() == 0:
+        os.chown(alone.data_dir, 4242, 4242)
+    done = convert("--broker=127.0.0.2")
+    assert (done.exit_code, "not valid for 127.0.0.2" in done.stdout) == (0, True), done.output
+    written = {path.name: path.read_text() for path in (tmp_path / "cluster").iterdir()}
+    assert sorted(written) == [
+        "broker-1.properties",
+        "broker-2.properties",
+        "controller-101.properties",
+        "trusted.pem",
+    ]
+    assert "PRIVATE" not in written["trusted.pem"]
+    controller = parse_properties(written["controller-101.properties"])
+    assert (controller["num.partitions"], controller["default.replication.factor"]) == ("7", "2")
+    assert controller["super.users"].startswith(f"{AUTHORIZER['super.users']};User:node-")
+    for path in (*tmp_path.glob("c/**"), *tmp_path.glob("cluster/**")):
+        assert (path.stat().st_uid, path.stat().st_mode & 0o007) == (alone.data_dir.stat().st_uid, 0), path
+    assert convert("--broker=127.0.0.2").exit_code == 0
+    assert "exists with other content" in convert("--broker=127.0.0.3").stderr
+    assert {path.name: path.read_text() for path in (tmp_path / "cluster").iterdir()} == written
 
 
 @pytest.mark.interop

@@ -356,7 +356,7 @@ def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records
             assert get.submit("/produce?topic=t", {"value": f"v{number}", "partition": number})[0] == 303
         wait_until(lambda: "follower 2" in get("/fetches")[1], "a follower's fetch", 60)
         kafka.brokers[2].kill()
-        for text in ("Broker 3 is fenced", "3 partitions have replicas out of sync"):
+        for text in ("Broker 3 is fenced", "out of sync for 3 partitions"):
             wait_until(lambda text=text: text in get("/")[1], text, 60)
         wait_until(lambda: get("/records?topic=t")[1].count("<pre>v") == 3, "all records", 60)
 

@@ -284,6 +284,7 @@ HEALTHY = {
     "kafka_log_logcleanermanager_uncleanable_partitions_count": "0x30",
     "barnabas_transaction_oldest_open_seconds": "30x30",
     "barnabas_last_backup_timestamp_seconds": "-90000x30",
+    "barnabas_cluster_health": "0x10 1x9 0x9",
     "barnabas_group_status_age_seconds": "5x26 900x3",
 }
 FAULTS = {
@@ -299,6 +300,8 @@ FAULTS = {
     "BarnabasCompactionFailed": {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x30"},
     "BarnabasTransactionOpen": {"barnabas_transaction_oldest_open_seconds": "0+60x30"},
     "BarnabasBackupOld": {"barnabas_last_backup_timestamp_seconds": "-94000x30"},
+    "BarnabasClusterRefusing": {"barnabas_cluster_health": "2x30"},
+    "BarnabasClusterAtRisk": {"barnabas_cluster_health": "1x30"},
     "BarnabasConsumerStalled": {STUCK: "1x30"},
     "BarnabasConsumerBehind": {BEHIND: "1x30"},
     "BarnabasConsumerUnknown": {WAITING: "1x30"},
@@ -375,6 +378,8 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path, added):
             cases.append(case([name], series | {"up": (HEALTHY | fault)["up"]}))
     cases += [case(alerts, HEALTHY | series) for alerts, series in GROUP_CASES]
     cases.append(case(["BarnabasBackupOld"], HEALTHY | {"barnabas_last_backup_timestamp_seconds": "0x30"}))
+    converted = {key: values for key, values in HEALTHY.items() if "last_backup" not in key}
+    cases.append(case(["BarnabasBackupOld"], converted))
     retried = {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x24 0x5"}
     cases.append(case(["BarnabasCompactionFailed"], HEALTHY | retried))
     (tmp_path / "rules.yml").write_text(RULES.read_text().replace("labels: {", "labels: {" + added))

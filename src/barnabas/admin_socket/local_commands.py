@@ -40,6 +40,7 @@ COMMANDS: Final[Mapping[str, str]] = {
     "backup_begin": "backup",
     "backup_check": "backup",
     "client_history": "group_history",
+    "cluster_facts": "cluster_facts",
     "explain": "explain",
     "explain_share": "explain_share",
     "faults": "faults",

@@ -1,4 +1,4 @@
-"""`barnabas cluster`: run a local cluster, describe or recover any, convert a standalone directory."""
+"""`barnabas cluster`: the group of commands, and those that run, describe or recover a cluster."""
 
 import os
 import shlex
@@ -11,9 +11,11 @@ from pathlib import Path
 
 import click
 
-from barnabas.base.clock import SystemClock
-from barnabas.base.entropy import SystemEntropy
 from barnabas.base.quantities import counted
+from barnabas.cli.cluster_convert import convert
+from barnabas.cli.cluster_health import health, print_health
+from barnabas.cli.cluster_moves import balance, remove
+from barnabas.cli.exit_codes import EXIT_REFUSING
 from barnabas.cli.options import (
     Bootstrap,
     Duration,
@@ -34,19 +36,19 @@ from barnabas.cli.output import (
 )
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
-from barnabas.client.address import address_text, parse_address
+from barnabas.client.address import address_text
 from barnabas.client.errors import ClientError
 from barnabas.client.recovery import Recovery, StuckPartition
-from barnabas.client.replication import ClusterStatus, describe_cluster
+from barnabas.client.replication import ClusterStatus, PartitionStatus, describe_cluster
 from barnabas.client.visibility import Visibility
 from barnabas.config.definitions import broker_definition
 from barnabas.config.policy import unknown_reason
 from barnabas.config.syncing import FLUSH_MESSAGES, NEVER, NO_SYNC_CONFLICT
-from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
 from barnabas.operations.launcher.errors import LaunchError
 from barnabas.operations.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, LocalCluster
-from barnabas.system.disk import OsDisk
+from barnabas.operations.upkeep.health import Verdict, judge
+from barnabas.operations.upkeep.survey import survey
 from barnabas.system.features import PLATFORM_WARNING
 from barnabas.system.ready_marker import set_ready_marker
 
@@ -66,7 +68,11 @@ _PER_NODE = (
 
 @click.group()
 def command() -> None:
-    """Run a local cluster, describe or recover a cluster, or prepare a broker to join one."""
+    """Run a local cluster, grow a broker into one, and check, balance or recover any."""
+
+
+for _subcommand in (balance, convert, health, remove):
+    command.add_command(_subcommand)
 
 
 @command.command()
@@ -97,6 +103,7 @@ def command() -> None:
     show_default=True,
     help="Port of the first broker; the controller takes the one below. 0 picks free ports.",
 )
+@click.option("--console", metavar="HOST:PORT", help="Serve the web console there, from the first broker.")
 @click.option("--override", "overrides", type=KeyValue(), multiple=True, help="A setting for every node.")
 def up(
     *,
@@ -105,6 +112,7 @@ def up(
     data_dir: Path | None,
     no_sync: bool,
     port: int,
+    console: str | None,
     overrides: tuple[tuple[str, str], ...],
 ) -> None:
     """Run one controller and several brokers on this machine until interrupted.
@@ -136,10 +144,10 @@ def up(
         )
         with suppress(KeyboardInterrupt), directory_context as directory, LocalCluster() as cluster:
             print_notice(f"starting a controller and {counted(brokers, 'broker')} in {directory}")
-            cluster.start(Path(directory).absolute(), program, brokers, port, settings)
+            cluster.start(Path(directory).absolute(), program, brokers, port, settings, console=console)
             if os.environ.get("BARNABAS_IMAGE") == "1":
                 set_ready_marker("")
-            _watch(cluster)
+            _watch(cluster, console)
     except (LaunchError, MetadataError, OSError) as error:
         raise CommandFailed(str(error)) from error
 
@@ -162,7 +170,7 @@ def _kafka_controller() -> list[str]:
     return program
 
 
-def _watch(cluster: LocalCluster) -> None:
+def _watch(cluster: LocalCluster, console: str | None) -> None:
     """Print the nodes and report those that exit. They are not restarted, so users can try a failover."""
     running = list(cluster.nodes)
     rows: list[list[Cell]] = [
@@ -170,6 +178,8 @@ def _watch(cluster: LocalCluster) -> None:
         for node, address in zip(running, cluster.addresses, strict=True)
     ]
     print_table([Column(heading=name) for name in ("Node", "Address", "PID", "Log")], rows)
+    if console:
+        print_line(f"console: http://{console}/")
     print_line(f"ready: bootstrap.servers={','.join(cluster.addresses[1:])}")
     while running:
         time.sleep(0.2)
@@ -194,6 +204,8 @@ def describe(
 ) -> None:
     """Show the brokers, and each partition's leader, ISR, follower lag in records and failed replicas.
 
+    It ends with the verdict of `cluster health`. The exit code is 4 if the cluster refuses work.
+
     \b
     Examples:
       barnabas cluster describe
@@ -202,6 +214,7 @@ def describe(
     with connect(bootstrap_server, timeout) as cluster:
         status = describe_cluster(cluster, list(topics) or None)
         print_warnings([] if topics else Visibility(cluster).topics())
+        found = judge(survey(cluster, topics, brokers=status.brokers))
     print_warnings(
         f"broker {one.id} does not respond, so its replicas may be offline or out of sync"
         for one in status.brokers
@@ -211,13 +224,21 @@ def describe(
     degraded = [one for one in status.partitions if len(one.isr) < len(one.replicas) or one.problems]
     shown = degraded if under_replicated else status.partitions
     if output == "json":
-        print_json(asdict(replace(status, partitions=shown)))
-        return
+        print_json(asdict(replace(status, partitions=shown)) | {"health": asdict(found)})
+    else:
+        _print_status(status, shown, len(degraded), has_internal=bool(topics) or under_replicated)
+        print_line()
+        print_health(found, f"For the chosen topics, the cluster is {found.verdict}." if topics else None)
+    if found.verdict is Verdict.REFUSING:
+        click.get_current_context().exit(EXIT_REFUSING)
+
+
+def _print_status(
+    status: ClusterStatus, shown: list[PartitionStatus], degraded: int, *, has_internal: bool
+) -> None:
     offline = sum(one.leader < 0 for one in status.partitions)
     total = counted(len(status.partitions), "partition")
-    print_line(
-        f"Cluster {status.cluster_id}: {total}, {len(degraded):,} under-replicated, {offline:,} offline"
-    )
+    print_line(f"Cluster {status.cluster_id}: {total}, {degraded:,} under-replicated, {offline:,} offline")
     _print_brokers(status)
     rows: list[list[Cell]] = [
         [
@@ -228,7 +249,7 @@ def describe(
             " ".join(f"{replica}:{'?' if lag is None else lag}" for replica, lag in one.lag.items()) or None,
         ]
         for one in shown
-        if topics or under_replicated or not one.topic.startswith("__")
+        if has_internal or not one.topic.startswith("__")
     ]
     if rows:
         print_line()
@@ -432,72 +453,3 @@ def _withdraw(recovery: Recovery) -> None:
                 return
             time.sleep(_RECOVERY_STEP_S)
     print_notice("some partitions may have no leader now; run this command again")
-
-
-@command.command()
-@click.argument("data_dir", type=click.Path(exists=True, file_okay=False))
-@click.option(
-    "--controller-dir", required=True, type=click.Path(file_okay=False), help="A new or empty directory."
-)
-@click.option(
-    "--controller-id",
-    type=click.IntRange(0, 2**31 - 1),
-    default=CONTROLLER_ID,
-    show_default=True,
-    help="The controller's node.id.",
-)
-@click.option(
-    "--controller-address",
-    default="localhost:9093",
-    show_default=True,
-    metavar="HOST:PORT",
-    help="Where the other nodes will reach the controller.",
-)
-def convert(*, data_dir: str, controller_dir: str, controller_id: int, controller_address: str) -> None:
-    """Move a stopped standalone broker's metadata to a new controller directory.
-
-    DATA_DIR is the directory with the metadata log. Records stay where they are. If the command is
-    interrupted, run it again.
-
-    \b
-    Examples:
-      barnabas cluster convert ./data --controller-dir ./controller
-    """
-    from barnabas.operations.offline import conversion
-
-    try:
-        host, port = parse_address(controller_address, default_port=None)
-    except ValueError as error:
-        raise click.UsageError(f"--controller-address {error}") from None
-    source, target = os.path.realpath(data_dir), os.path.realpath(controller_dir)
-    endpoint = Endpoint(name="CONTROLLER", host=host, port=port)
-    try:
-        broker = conversion.convert(
-            source,
-            target,
-            controller_id,
-            endpoint,
-            disk=OsDisk(),
-            clock=SystemClock(),
-            entropy=SystemEntropy(),
-        )
-    except (MetadataError, OSError) as error:
-        raise CommandFailed(str(error)) from error
-    shared = (
-        "controller.listener.names=CONTROLLER",
-        f"controller.quorum.bootstrap.servers={address_text(host, port)}",
-    )
-    for line in (
-        f"# Cluster {broker.cluster_id} is converted. Start Apache Kafka's controller with:",
-        "process.roles=controller",
-        f"node.id={controller_id}",
-        f"listeners=CONTROLLER://{address_text(host, port)}",
-        f"log.dirs={target}",
-        *shared,
-        "",
-        "# Then add these lines to the broker's settings and start it:",
-        "process.roles=broker",
-        f"node.id={broker.node_id}",
-        *shared,
-    ):
-        print_line(line)

@@ -24,7 +24,7 @@ from barnabas.system.journal import is_journal, with_priority
 _COMMANDS = {
     "cluster": (
         "barnabas.cli.cluster",
-        "Run a local cluster, describe or recover a cluster, or prepare a broker to join one.",
+        "Run a local cluster, grow a broker into one, and check, balance or recover any.",
     ),
     "acls": ("barnabas.cli.acls", "List, add and remove ACLs."),
     "backup": ("barnabas.cli.backup", "Back up a standalone broker, running or stopped."),

@@ -7,6 +7,7 @@ A client stays with the cluster that it reached first, even if another cluster t
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from copy import copy
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from barnabas.security.sasl.client import Credentials
 
 _SHUTDOWN_TIMEOUT_S = 4.0
+_IMPATIENT_TIMEOUT_S = 5.0
 _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _REQUEST_TIMEOUT_S_MAX = 1_000_000  # requests carry their timeout as 32-bit milliseconds
@@ -183,6 +185,14 @@ class Cluster:
         self.timeout_s = min(self.timeout_s, _SHUTDOWN_TIMEOUT_S)
         self.retry = Retry(self.timeout_s)
 
+    def impatient(self, *, retries: bool = False) -> Cluster:
+        """Return a client with its own connections, which gives a broker only a few seconds to respond."""
+        other = copy(self)
+        other._connections, other._any, other._topics = {}, None, {}
+        other.timeout_s = min(self.timeout_s, _IMPATIENT_TIMEOUT_S)
+        other.retry = self.retry if retries else Retry(0)
+        return other
+
     def drop(self, node_id: int) -> None:
         """Close the connection to a broker; the next use opens another."""
         connection = self._connections.pop(node_id, None)
@@ -294,6 +304,8 @@ class Cluster:
         response = self._any_connection().request(ApiKey.METADATA, metadata_request(names, create=create))
         self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
         self._controller = response.controller_id
+        if names is None:
+            self._topics = {}  # some may have been deleted
         for entry in response.topics:
             if entry.error_code:
                 soon = True if create and entry.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None

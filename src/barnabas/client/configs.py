@@ -7,6 +7,7 @@ described by any broker and altered through the controller.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from itertools import batched
 from typing import Any
 
 from barnabas.base.errors import ErrorCode
@@ -40,6 +41,7 @@ _SET_SOURCES = {
     ConfigResourceType.GROUP: ("group",),
 }
 _EXTRA_WAIT_S = 5.0
+_TOPICS_PER_REQUEST = 1000
 _PER_BROKER_TYPES = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 
 
@@ -190,6 +192,29 @@ def describe(
     check(response)
     found = [_config(entry) for result in response.results for entry in result.configs]
     return sorted(found, key=lambda config: config.name)
+
+
+def describe_topics(
+    cluster: Cluster, topics: Sequence[str], keys: Sequence[str]
+) -> dict[str, dict[str, Config] | None]:
+    """Return some configs of many topics; None where the user may not see them. Deleted ones are left out."""
+    found: dict[str, dict[str, Config] | None] = {}
+    for names in batched(topics, _TOPICS_PER_REQUEST, strict=False):
+        resources = [
+            messages.DescribeConfigsRequestDescribeConfigsResource(
+                resource_type=ConfigResourceType.TOPIC, resource_name=name, configuration_keys=list(keys)
+            )
+            for name in names
+        ]
+        request = messages.DescribeConfigsRequest(resources=resources)
+        for one in cluster.request_any(ApiKey.DESCRIBE_CONFIGS, request).results:
+            if one.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                found[one.resource_name] = None
+            elif not one.error_code:
+                found[one.resource_name] = {entry.name: _config(entry) for entry in one.configs}
+            elif one.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                raise BrokerError(one.error_code, f"topic {one.resource_name}", one.error_message)
+    return found
 
 
 def describe_if_possible(cluster: Cluster, resource: Resource) -> list[Config] | None:

@@ -7,8 +7,7 @@ derived from the state of the cluster, so a recovery that was interrupted can be
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import combinations, groupby
-from operator import attrgetter
+from itertools import combinations
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
@@ -16,6 +15,7 @@ from barnabas.base.limits import CONFIG_CHANGES_MAX
 from barnabas.client import configs
 from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import BrokerError, ClientError
+from barnabas.client.reassignments import elect_leaders
 from barnabas.client.replication import PartitionStatus, describe_cluster
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.recovery_configs import ACCEPTED_LOSS, CHOSEN_REPLICA, AcceptedLoss, config_name
@@ -23,12 +23,6 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 
 _BEYOND_ANY_LOG: Final = 2**62
-_PREFERRED, _UNCLEAN = 0, 1
-_NOT_ELECTED: Final = (
-    ErrorCode.ELECTION_NOT_NEEDED,
-    ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-    ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
-)
 _OFFLINE_WAIT_STEPS_MAX: Final = 20
 """A replica that is still online after this many steps is assumed to be unable to take itself offline."""
 
@@ -260,7 +254,7 @@ class Recovery:
                 elections.append(info)
         _store(self._cluster, decisions)
         if elections:
-            _elect(self._cluster, _UNCLEAN, elections)
+            elect_leaders(self._cluster, elections, is_unclean=True)
         return notices if self._stopping else [*notices, *self._obstacles(stuck)]
 
     def withdraw(self) -> list[str]:
@@ -280,7 +274,7 @@ class Recovery:
             if (one.topic, one.partition) in had_leader and one.leader < 0
         ]
         if offline:  # the controller does not elect a replica by itself when its directory returns
-            _elect(self._cluster, _PREFERRED, offline)
+            elect_leaders(self._cluster, offline)
         return [f"{one.topic}-{one.partition}" for one in offline]
 
     def _wait_for(self, rivals: set[int], stuck: StuckPartition, kept: int) -> Iterator[str]:
@@ -321,18 +315,3 @@ def _store(cluster: Cluster, decisions: Mapping[str, str | None]) -> None:
     all_brokers = configs.Resource(kind=ConfigResourceType.BROKER, name="")
     for start in range(0, len(changes), CONFIG_CHANGES_MAX):
         configs.alter(cluster, all_brokers, changes[start : start + CONFIG_CHANGES_MAX])
-
-
-def _elect(cluster: Cluster, election_type: int, partitions: Collection[PartitionInfo]) -> None:
-    def check(response: Any) -> None:
-        results = (one for topic in response.replica_election_results for one in topic.partition_result)
-        for code in (response.error_code, *(one.error_code for one in results)):
-            if code and code not in _NOT_ELECTED:
-                raise BrokerError(code, "electing leaders")
-
-    topics = [
-        m.ElectLeadersRequestTopicPartitions(topic=topic, partitions=[one.partition for one in some])
-        for topic, some in groupby(partitions, attrgetter("topic"))
-    ]
-    request = m.ElectLeadersRequest(election_type=election_type, topic_partitions=topics)
-    cluster.request_controller(ApiKey.ELECT_LEADERS, request, check)

@@ -2,8 +2,8 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from typing import Any, Final
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NamedTuple
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster, PartitionInfo
@@ -13,6 +13,9 @@ from barnabas.protocol.api_keys import ApiKey
 
 _ANY_REPLICA: Final = -2
 """As the replica id of ListOffsets: followers respond too, with their log end offset."""
+
+_VOTER_SILENCE_MS_MAX: Final = 2_000
+"""Apache Kafka's default for controller.quorum.fetch.timeout.ms. A voter fetches four times as often."""
 
 _PROBLEMS: Final[dict[int, str]] = {
     ErrorCode.KAFKA_STORAGE_ERROR: "offline",
@@ -62,39 +65,77 @@ class ClusterStatus:
     partitions: list[PartitionStatus]
 
 
+class Quorum(NamedTuple):
+    """The voters among the controllers. Without a leader, none is known."""
+
+    leader: int = -1
+    voters: tuple[int, ...] = ()
+    down: tuple[int, ...] = ()
+
+    @classmethod
+    def of(cls, response: Any) -> Quorum | None:
+        """Return what the response to `describe_quorum` shows; None if the user may not see it."""
+        if response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            return None
+        if response.error_code or (partition := response.topics[0].partitions[0]).error_code:
+            return cls()
+        times = {one.replica_id: one.last_caught_up_timestamp for one in partition.current_voters}
+        now_ms = times.get(partition.leader_id, -1)  # by the leader's own clock
+        down = (voter for voter, at_ms in times.items() if now_ms - at_ms > _VOTER_SILENCE_MS_MAX)
+        return cls(partition.leader_id, tuple(sorted(times)), tuple(sorted(down)))
+
+    @property
+    def spare(self) -> int:
+        """How many more voters can stop while a majority remains."""
+        return len(self.voters) - len(self.down) - (len(self.voters) // 2 + 1)
+
+
+def describe_quorum() -> m.DescribeQuorumRequest:
+    partitions = [m.DescribeQuorumRequestPartitionData(partition_index=0)]
+    topic = m.DescribeQuorumRequestTopicData(topic_name="__cluster_metadata", partitions=partitions)
+    return m.DescribeQuorumRequest(topics=[topic])
+
+
+def broker_statuses(cluster: Cluster) -> tuple[str, list[BrokerStatus]]:
+    """Return the cluster id and the state of each broker. A frozen broker delays this by a few seconds."""
+    request = m.DescribeClusterRequest(include_fenced_brokers=True)
+    described = cluster.request_any(ApiKey.DESCRIBE_CLUSTER, request)
+    if described.error_code:
+        raise BrokerError(described.error_code, "describing the cluster")
+    cluster.broker_ids()
+    brokers = []
+    for one in sorted(described.brokers, key=lambda one: one.broker_id):
+        state, notice = "fenced", None
+        if not one.is_fenced:
+            try:
+                with cluster.impatient() as quick:
+                    notice = _notice_in(quick.request_broker(one.broker_id, ApiKey.DESCRIBE_CLUSTER, request))
+                state = "cut off" if notice else "active"
+            except ConnectionLostError:
+                state = "unreachable"
+        brokers.append(
+            BrokerStatus(
+                id=one.broker_id, host=one.host, port=one.port, rack=one.rack, state=state, notice=notice
+            )
+        )
+    return described.cluster_id, brokers
+
+
 def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> ClusterStatus:
     """Return the state of each broker, and the replication state of each partition.
 
     The brokers are queried one at a time, so the lag of a busy partition is approximate.
     """
-    described = cluster.request_any(
-        ApiKey.DESCRIBE_CLUSTER, m.DescribeClusterRequest(include_fenced_brokers=True)
-    )
-    if described.error_code:
-        raise BrokerError(described.error_code, "describing the cluster")
+    cluster_id, brokers = broker_statuses(cluster)
     partitions = [one for topic in cluster.topics(topics) for one in topic.partitions]
-    brokers, ends = [], {}
-    for broker in sorted(described.brokers, key=lambda one: one.broker_id):
-        state = "fenced" if broker.is_fenced else "active"
-        notice = None
+    ends = {}
+    for at, broker in enumerate(brokers):
         try:
-            if not broker.is_fenced:
-                ends.update(_log_end_offsets(cluster, broker.broker_id, partitions))
-                if notice := cut_off_notice(cluster, broker.broker_id):
-                    state = "cut off"
+            if broker.state in ("active", "cut off"):
+                ends.update(_log_end_offsets(cluster, broker.id, partitions))
         except ConnectionLostError:
-            cluster.drop(broker.broker_id)
-            state = "unreachable"
-        brokers.append(
-            BrokerStatus(
-                id=broker.broker_id,
-                host=broker.host,
-                port=broker.port,
-                rack=broker.rack,
-                state=state,
-                notice=notice,
-            )
-        )
+            cluster.drop(broker.id)
+            brokers[at] = replace(broker, state="unreachable")
 
     def lag(one: PartitionInfo, replica: int) -> int | None:
         leader_end, replica_end = (
@@ -129,25 +170,20 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
         )
         for one in partitions
     ]
-    return ClusterStatus(cluster_id=described.cluster_id, brokers=brokers, partitions=statuses)
+    return ClusterStatus(cluster_id=cluster_id, brokers=brokers, partitions=statuses)
 
 
-def cut_off_notice(cluster: Cluster, node: int | None = None) -> str | None:
-    """Return a broker's warning that it is cut off from the controller; None if it gives none.
-
-    Without `node`, ask the broker that supplies the metadata.
-    """
+def cut_off_notice(cluster: Cluster) -> str | None:
+    """Return the warning of the broker that supplies the metadata, if it is cut off from the controller."""
     request = m.DescribeClusterRequest(include_fenced_brokers=True)
     try:
-        if node is None:
-            response = cluster.request_any(ApiKey.DESCRIBE_CLUSTER, request)
-        else:
-            response = cluster.connection(node).request(ApiKey.DESCRIBE_CLUSTER, request)
+        return _notice_in(cluster.request_any(ApiKey.DESCRIBE_CLUSTER, request))
     except ClientError:
-        if node is not None:
-            cluster.drop(node)
         return None
-    return None if response.error_code else response.error_message or None
+
+
+def _notice_in(described: Any) -> str | None:
+    return None if described.error_code else described.error_message or None
 
 
 def _log_end_offsets(

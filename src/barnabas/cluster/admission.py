@@ -14,7 +14,7 @@ from typing import Final
 
 from barnabas.base.uuids import uuid_text
 from barnabas.cluster.last_run import ClockLead, MetadataPosition, read_last_run
-from barnabas.controller.config_changes import MIN_INSYNC_REPLICAS
+from barnabas.config.definitions import MIN_INSYNC_REPLICAS
 from barnabas.controller.directory_changes import directory_of
 from barnabas.controller.partition_changes import all_partitions
 from barnabas.metadata.features import DURABLE_BATCHES

@@ -13,10 +13,10 @@ from typing import Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.errors import error_name
+from barnabas.client.replication import describe_quorum
 from barnabas.cluster.quorum import Quorum
 from barnabas.metadata.batches import LogRecord
 from barnabas.metadata.image import MetadataImage
-from barnabas.metadata.metadata_log import TOPIC
 from barnabas.protocol import messages as m
 from barnabas.protocol.control_records import ControlType
 
@@ -64,9 +64,7 @@ class VoterCheck:
             self._ask_static_quorum()
 
     def _ask_static_quorum(self) -> None:
-        partitions = [m.DescribeQuorumRequestPartitionData()]
-        topic = m.DescribeQuorumRequestTopicData(topic_name=TOPIC, partitions=partitions)
-        self._quorum.send("requests", m.DescribeQuorumRequest(topics=[topic]), self._described)
+        self._quorum.send("requests", describe_quorum(), self._described)
 
     def _described(self, response: Any) -> None:
         if response is not None and response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:

@@ -31,6 +31,11 @@ from barnabas.config.value_types import (
 )
 
 LISTENER_PREFIX: Final = "listener.name."
+MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
+THROTTLED_REPLICAS: Final = (
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+)
 
 BROKER: Final = ConfigTable((*KAFKA_KEYS, *OWN_KEYS))
 TOPIC: Final = ConfigTable(TOPIC_KEYS)
@@ -398,6 +403,8 @@ __all__ = [
     "BROKER_SYNONYMS",
     "CLIENT_METRICS",
     "GROUP",
+    "MIN_INSYNC_REPLICAS",
+    "THROTTLED_REPLICAS",
     "TOPIC",
     "BrokerConfigs",
     "ConfigDefinition",

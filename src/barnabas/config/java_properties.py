@@ -1,9 +1,9 @@
-"""Parses Java's .properties format, used by server.properties and meta.properties."""
+"""Parses and writes Java's .properties format, used by server.properties and meta.properties."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 _BLANKS: Final = " \t\f"
@@ -17,6 +17,19 @@ def parse_properties(text: str) -> dict[str, str]:
         ValueError: a malformed \\uXXXX escape; the text names the line.
     """
     return {key: value for _, key, value in numbered_properties(text)}
+
+
+def format_properties(values: Mapping[str, object]) -> str:
+    """Return a file's text in ASCII, because Java reads it as Latin-1 with UTF-16 escapes."""
+
+    def escaped(found: re.Match[str]) -> str:
+        return "".join(
+            f"\\u{unit}" for unit in found[0].encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
+        )
+
+    names = (re.sub(r"(?a)[^\w.-]", escaped, name) for name in values)
+    texts = (re.sub(r"^ |[^ -\[\]-~]", escaped, str(value)) for value in values.values())
+    return "".join(f"{name}={text}\n" for name, text in zip(names, texts, strict=True))
 
 
 def numbered_properties(text: str) -> Iterator[tuple[int, str, str]]:

@@ -20,6 +20,7 @@ from barnabas.config.definitions import (
     CLIENT_METRICS,
     GROUP,
     LISTENER_PREFIX,
+    MIN_INSYNC_REPLICAS,
     TOPIC,
     BrokerConfigs,
     ConfigError,
@@ -37,7 +38,6 @@ from barnabas.metadata.topic_names import DEAD_LETTER_PREFIX, dead_letter_name_p
 from barnabas.protocol import messages
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
-MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 INTERVAL_MS_MIN: Final = 100
 INTERVAL_MS_MAX: Final = 3_600_000
 

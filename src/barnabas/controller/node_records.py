@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid
-from barnabas.controller.config_changes import ELR_FEATURE, MIN_INSYNC_REPLICAS
+from barnabas.config.definitions import MIN_INSYNC_REPLICAS
+from barnabas.controller.config_changes import ELR_FEATURE
 from barnabas.controller.directory_changes import leaderless_records
 from barnabas.metadata.features import SUPPORTED_FEATURES
 from barnabas.metadata.image import (

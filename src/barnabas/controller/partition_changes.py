@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final
 
-from barnabas.config.definitions import BrokerConfigs, topic_value
-from barnabas.controller.config_changes import ELR_FEATURE, MIN_INSYNC_REPLICAS
+from barnabas.config.definitions import MIN_INSYNC_REPLICAS, BrokerConfigs, topic_value
+from barnabas.controller.config_changes import ELR_FEATURE
 from barnabas.controller.directory_changes import directory_of
 from barnabas.controller.placement import candidate, is_active
 from barnabas.metadata.image import NO_LEADER, ConfigResourceType, MetadataImage, PartitionImage, TopicImage

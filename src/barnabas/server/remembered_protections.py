@@ -6,7 +6,7 @@ its data does (`protection_evidence.py`). A file that cannot be read stops start
 
 import logging
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -79,6 +79,11 @@ class RememberedProtections:
             )
         if self._now.dropped:
             _log.warning("%s is for one startup; remove it now", self._option(sorted(self._now.dropped)))
+
+    def last_values(self, root: str) -> Mapping[str, str]:
+        """Return the protecting settings of a directory's last run, if it tells. Raises MetadataError."""
+        last = self._read_all([root]).get(root)
+        return last.in_force if last else {}
 
     def _broker_configs(self, image: MetadataImage) -> BrokerConfigs:
         def dynamic(resource: str) -> dict[str, str]:

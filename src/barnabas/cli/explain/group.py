@@ -31,6 +31,7 @@ from barnabas.operations.diagnosis.live import LiveSource
 from barnabas.operations.diagnosis.overview import NO_CAUSE, collect_all, needs_watching, rank, verdict_of
 from barnabas.operations.diagnosis.thresholds import MIN_DURATION_MS, WATCH_MS
 from barnabas.operations.diagnosis.verdict import diagnose
+from barnabas.operations.upkeep.health import Kind
 
 _DEADLINE_S = 13.0
 _REQUEST_TIMEOUT_S = 3.0
@@ -59,7 +60,11 @@ class _Watch(threading.Thread):
             self.error = error
 
     def _watch(self) -> None:
-        collector = Collector(LiveSource(self._cluster))
+        source = LiveSource(self._cluster)
+        for reason in source.outage(self._group_id):
+            if reason.kind is Kind.NO_LEADER:
+                raise CommandFailed(f"{self._group_id} has no coordinator. {reason.text} {reason.next_step}")
+        collector = Collector(source)
         evidence = self.evidence = collector.collect(self._group_id)
         if evidence.group is None:
             with suppress(ClientError):

@@ -80,6 +80,7 @@ class Collector:
         )
         if group and offsets and not group.protocol_type:
             evidence.is_redrive = any(map(is_progress, self._source.commit_metadata(group_id)))
+        evidence.outage = self._source.outage(group_id) if group else ()
         coordinator = histories.get(group.coordinator, {}) if group else {}
         _add_membership(evidence, coordinator, earlier)
         if group is not None:

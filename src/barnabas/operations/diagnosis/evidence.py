@@ -8,6 +8,7 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.net.transfer import Transfer
 from barnabas.operations.diagnosis.lag import position_of
+from barnabas.operations.upkeep.health import Reason
 
 Trail = list[tuple[int, int]]
 """The values that an offset has had, each as (when it was first seen, value), oldest first."""
@@ -229,6 +230,7 @@ class Evidence:
         silent: by member id, the last heartbeat and the session timeout of those that have stopped sending.
         unseen: a sentence for each gap in all this.
         to_wall_ms: `now_ms` minus the monotonic time. A change shows that the clock has stepped.
+        outage: why the cluster refuses its commits.
         hung_sync: the coordinator's description of a sync that hangs. Nothing else is then known, since the
             coordinator does not describe the group either.
     """
@@ -256,6 +258,7 @@ class Evidence:
     max_delay_ms: float | None = None
     silent: dict[str, tuple[int, int]] = field(default_factory=dict)
     to_wall_ms: int | None = None
+    outage: Sequence[Reason] = ()
     hung_sync: str | None = None
 
     @property

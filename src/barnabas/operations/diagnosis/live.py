@@ -5,8 +5,10 @@ collector drops what they say about a topic that the user may not describe.
 """
 
 import difflib
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final
 
@@ -16,15 +18,21 @@ from barnabas.client.cluster import Cluster, PartitionInfo, metadata_request, to
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.config import group_delays
+from barnabas.coordinator.runtime.partition_for import partition_for
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.operations.diagnosis.evidence import Client, Transaction
 from barnabas.operations.diagnosis.source import FINISHED, Bounds, Histories, Topics
 from barnabas.operations.diagnosis.waiting_records import Waiting, waiting_records
+from barnabas.operations.upkeep.facts import Facts
+from barnabas.operations.upkeep.health import Kind, Reason, judge
+from barnabas.operations.upkeep.survey import survey
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 
+_OFFSETS_TOPIC: Final = "__consumer_offsets"
 _SOCKET_TIMEOUT_S: Final = 3.0
+_OUTAGE_S: Final = 5.0
 _SUGGESTIONS_MAX: Final = 10
 _MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION)
 
@@ -39,6 +47,8 @@ class LiveSource:
     def __init__(self, cluster: Cluster, sockets: Mapping[int, str] | None = None) -> None:
         self._cluster = cluster
         self._silent: set[int] = set()
+        self._degraded: Facts | None = None
+        self._outage_due_s = 0.0
         self._max_delays: dict[int, str] = {}
         self._sockets = self._find_sockets() if sockets is None else dict(sockets)
 
@@ -78,6 +88,20 @@ class LiveSource:
 
     def client_history(self, group: str, clients: Sequence[Client], topics: Sequence[str]) -> Histories:
         return self._ask("client_history", group=group, clients=clients, topics=topics)
+
+    def outage(self, group_id: str) -> list[Reason]:
+        if time.monotonic() >= self._outage_due_s:
+            self._degraded = None
+            with suppress(ClientError):  # ACLs may hide the topic, which need not exist either
+                (topic,) = self._cluster.topics([_OFFSETS_TOPIC])
+                if any(one.leader < 0 or len(one.isr) < len(one.replicas) for one in topic.partitions):
+                    self._degraded = survey(self._cluster, [_OFFSETS_TOPIC])
+            self._outage_due_s = time.monotonic() + _OUTAGE_S
+        if (facts := self._degraded) is None:
+            return []
+        own = facts.partitions[partition_for(group_id, len(facts.partitions))]
+        reasons = judge(replace(facts, partitions=[own])).reasons
+        return [one for one in reasons if one.kind in (Kind.NO_LEADER, Kind.BELOW_MINIMUM)]
 
     def describe(self, group_id: str) -> GroupInfo | None:
         try:

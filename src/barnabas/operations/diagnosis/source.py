@@ -7,6 +7,7 @@ from barnabas.client.cluster import PartitionInfo
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.operations.diagnosis.evidence import Client, Trail, Transaction
 from barnabas.operations.diagnosis.waiting_records import Waiting
+from barnabas.operations.upkeep.health import Reason
 
 FINISHED: Final = 2**63
 """Stands for the offset of a share partition without lag, whose start offset can trail."""
@@ -44,6 +45,9 @@ class Source(Protocol):
 
     def sought_groups(self) -> list[str]:
         """Return the groups that clients with errors asked for, whatever their ACLs."""
+
+    def outage(self, group_id: str) -> Sequence[Reason]:
+        """Return why the cluster refuses to store the group's commits, as `cluster health` says it."""
 
     def describe(self, group_id: str) -> GroupInfo | None: ...
 

@@ -21,6 +21,7 @@ from barnabas.operations.diagnosis.collect import topics_of
 from barnabas.operations.diagnosis.evidence import Client, Trail
 from barnabas.operations.diagnosis.source import FINISHED, Bounds, Histories, Topics
 from barnabas.operations.diagnosis.waiting_records import Waiting
+from barnabas.operations.upkeep.health import Reason
 from barnabas.protocol import messages as m
 
 _PAGE: Final = 500
@@ -239,6 +240,11 @@ class Survey:
             ],
         }
         return {self._node_id: history}
+
+    def outage(self, group_id: str) -> list[Reason]:
+        """Return nothing: the cluster has its own metric, which would otherwise alert once for each group."""
+        del group_id
+        return []
 
     def max_delays(self, node_id: int) -> str:
         del node_id

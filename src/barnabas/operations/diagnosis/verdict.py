@@ -132,6 +132,7 @@ def _causes(case: Case) -> Judgement:
         *disk_rules.hung_leaders(case),
         *member_rules.unknown_topics(case),
         *member_rules.unassigned(case),
+        *error_rules.refused_commits(case),
         *error_rules.leaderless(case),
         *commit_rules.beyond_end(case),
     ]
@@ -154,7 +155,8 @@ def _causes(case: Case) -> Judgement:
 def _only_delays(case: Case, judgement: Judgement, finding: Finding) -> bool:
     if finding.cause is Cause.REFUSED and (finding.topic, finding.partition) in judgement.throttled:
         return True
-    if finding.cause in (Cause.REFUSED, Cause.REBALANCING) and not case.evidence.leaderless:
+    is_refused = case.evidence.leaderless or case.evidence.outage
+    if finding.cause in (Cause.REFUSED, Cause.REBALANCING) and not is_refused:
         return any(map(case.is_moving, case.partitions)) and not any(map(case.is_stuck, case.partitions))
     return finding.cause in (Cause.FALLING_BEHIND, Cause.EXPIRED)
 
@@ -225,6 +227,8 @@ def _position(case: Case, waiting: Sequence[PartitionEvidence]) -> str:
         f"{topic} (never written to)" if topic in empty else topic for topic in sorted(case.evidence.topics)
     ]
     text = f"reads {some(names)} with {members}"
+    if case.evidence.leaderless:
+        return f"{text}, and has an unknown lag"
     if waiting:
         unread = {partition.key for partition in waiting}
         lag = sum(one.lag for one in case.partitions if one.committed is not None or one.key in unread)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from barnabas.base.entropy import SystemEntropy
+from barnabas.config.java_properties import format_properties
 from barnabas.metadata.formatting import open_log_dirs
 from barnabas.metadata.image import Endpoint
 from barnabas.operations.launcher.errors import LaunchError
@@ -37,7 +38,7 @@ class Node:
         config = directory / "server.properties"
         config.touch(0o600)  # overrides may hold passwords
         every = {"log.dirs": directory / "data", **properties}
-        config.write_text("".join(f"{name}={_escaped(str(value))}\n" for name, value in every.items()))
+        config.write_text(format_properties(every))
         self.name = directory.name
         self.log_path = directory / "node.log"
         self.command = [*program, str(config)]
@@ -99,12 +100,15 @@ class LocalCluster(ExitStack):
         brokers: int,
         port: int,
         overrides: Mapping[str, str],
+        *,
+        console: str | None = None,
     ) -> None:
         """Start the controller and the brokers, and wait until all are ready.
 
         Args:
             controller: the controller's command, without the properties file.
             port: the first broker's; the controller gets `port - 1`. 0 picks free ports.
+            console: the address on which the first broker serves the web console.
         Raises:
             LaunchError, MetadataError, OSError.
         """
@@ -138,6 +142,8 @@ class LocalCluster(ExitStack):
             if role == "controller" and _MIN_ISR not in overrides:
                 # Its first startup stores the value. A new broker with a higher one would be refused.
                 own[_MIN_ISR] = _min_isr(brokers)
+            if console and node_id == 1:
+                own["console.listener"] = console
             self.nodes.append(Node(directory / name, program, shared | own))
             self.enter_context(killed_with_descendants(self.nodes[-1].process))
             self.callback(self.nodes[-1].stop)
@@ -178,14 +184,3 @@ def _replication(brokers: int) -> dict[str, object]:
 
 def _min_isr(brokers: int) -> int:
     return 2 if brokers > 2 else 1
-
-
-def _escaped(value: str) -> str:
-    """Escape a value for a properties file, which Java reads as Latin-1 with UTF-16 escapes."""
-    return re.sub(
-        r"[^ -\[\]-~]",
-        lambda found: "".join(
-            f"\\u{unit}" for unit in found[0].encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
-        ),
-        value,
-    )

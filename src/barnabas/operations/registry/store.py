@@ -174,9 +174,10 @@ class Store:
                 "cleanup.policy": "compact",
                 "max.message.bytes": str(_BATCH_BYTES_MAX),
                 "message.timestamp.type": "LogAppendTime",  # producer ids expire by these timestamps
-                "min.insync.replicas": "2" if self._replicas > 2 else "1",
                 "unclean.leader.election.enable": "false",
             }
+            if self._replicas > 2:  # otherwise it follows the cluster, which may grow
+                settings["min.insync.replicas"] = "2"
             try:
                 admin.create_topic(
                     cluster, TOPIC, partitions=1, replication_factor=self._replicas, configs=settings

@@ -33,6 +33,7 @@ _FINAL_ERRORS: Final = {
 """Errors after which a client may give up, so that one is enough, each with the next step."""
 
 _ADVICE: Final = _FINAL_ERRORS | {
+    "COORDINATOR_NOT_AVAILABLE": "Run `barnabas cluster health`, since too few replicas may be in sync.",
     "THROTTLED": "Compare the client's quota in `barnabas quotas list` with what the topic receives.",
     "UNSTABLE_OFFSET_COMMIT": "An open transaction holds its offsets. Find it with `barnabas transactions "
     "list`.",
@@ -157,6 +158,16 @@ def _keeps_out(case: Case, refusal: Refusal, *, is_member: bool, is_repeated: bo
     ):
         return False
     return (is_final and (is_repeated or not is_member)) or not case.members
+
+
+def refused_commits(case: Case) -> Iterator[Finding]:
+    for reason in case.evidence.outage:
+        yield Finding(
+            cause=Cause.REFUSED,
+            summary=f"{case.name} cannot commit offsets, because the cluster refuses them.",
+            evidence=[reason.text],
+            next_step=reason.next_step,
+        )
 
 
 def leaderless(case: Case) -> Iterator[Finding]:

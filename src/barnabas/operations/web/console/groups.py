@@ -58,20 +58,18 @@ def _progress(
     for key in sorted(keys):
         end, _, lag = found.get(key, (None, None, None))
         lag = shares[key].lag if key in shares else lag
-        rows.append(
-            {"topic": key[0], "partition": key[1], "offset": offsets.get(key), "end": end, "lag": lag}
-        )
+        offset = offsets.get(key)
+        is_unknown = lag is None and (end is None or (offset is not None and offset >= 0))
+        place = {"topic": key[0], "partition": key[1]}
+        rows.append(place | {"offset": offset, "end": end, "lag": lag, "is_unknown": is_unknown})
     return rows
 
 
-def _total(rows: Sequence[Row]) -> int | None:
-    """Return the sum of the lags; None if a partition that has an offset did not respond."""
-    lags = [
-        row["lag"]
-        for row in rows
-        if row["lag"] is not None or (row["offset"] is not None and row["offset"] >= 0)
-    ]
-    return sum(lags) if lags and None not in lags else None
+def _total(rows: Sequence[Row]) -> Row:
+    """Return the sum of the lags; None without any, or if a partition did not respond."""
+    is_unknown = any(row["is_unknown"] for row in rows)
+    lags = [row["lag"] for row in rows if row["lag"] is not None]
+    return {"lag": sum(lags) if lags and not is_unknown else None, "is_unknown": is_unknown}
 
 
 def _unread(row: Row) -> Collection[TopicPartition]:
@@ -97,7 +95,7 @@ def _add_statuses(visit: Visit, rows: Sequence[Row]) -> None:
 def group_list(visit: Visit) -> Row:
     listed = groups.list_groups(visit.cluster)
     rows: list[Row] = [
-        asdict(one) | {"lag": None} for one in listed if visit.text("find").lower() in one.group_id.lower()
+        asdict(one) | _total([]) for one in listed if visit.text("find").lower() in one.group_id.lower()
     ]
     is_sortable = len(rows) <= SORTED_GROUPS_MAX
     by_lag = visit.text("groups_sort").endswith("lag")
@@ -106,7 +104,7 @@ def group_list(visit: Visit) -> Row:
     _add_statuses(visit, rows)
     for row in rows if by_lag else visit.table("groups", rows, "rank").rows:
         try:
-            row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"], _unread(row)))
+            row.update(_total(_progress(visit.cluster, row["group_id"], row["kind"], _unread(row))))
         except BrokerError:  # Describe on the cluster lists groups that the user may not describe
             row["verdict"], row["status"] = None, Status.UNKNOWN
         else:
@@ -144,14 +142,14 @@ def reading_groups(visit: Visit, topic: str) -> Row:
         with suppress(ClientError):
             progress = _progress(cluster, one.group_id, one.kind, (), topic=topic)
             if progress or (one.state != groups.EMPTY and _subscribes(cluster, one.group_id, topic)):
-                rows.append(asdict(one) | {"lag": _total(progress)})
+                rows.append(asdict(one) | _total(progress))
             unchecked -= 1
     if unchecked:
         gaps.append(f"{unchecked:,} of {len(listed):,} groups could not be checked, and may read this topic")
     _add_statuses(visit, rows)
     for row in filter(_unread, rows):
         with suppress(ClientError):
-            row["lag"] = _total(_progress(cluster, row["group_id"], row["kind"], _unread(row), topic=topic))
+            row.update(_total(_progress(cluster, row["group_id"], row["kind"], _unread(row), topic=topic)))
     return {"groups": visit.table("groups", rows, "rank"), "gaps": gaps + Visibility(cluster).groups()}
 
 
@@ -198,9 +196,7 @@ def group(visit: Visit) -> Row:
         partition = evidence.partitions.get((row["topic"], row["partition"]))
         row["next_record"] = partition.record if partition else None
         by_topic[row["topic"]].append(row)
-    topics = [
-        {"topic": name, "partitions": len(some), "lag": _total(some)} for name, some in by_topic.items()
-    ]
+    topics = [{"topic": name, "partitions": len(some)} | _total(some) for name, some in by_topic.items()]
     members = [
         {"member": one, "client": one.client_id, "partitions": len(one.partitions or ())}
         for one in info.members
@@ -209,8 +205,8 @@ def group(visit: Visit) -> Row:
         "info": info,
         "diagnosis": _decoded(visit, diagnosis),
         "gaps": Visibility(visit.cluster).topics(with_names=False),
-        "lag": _total(rows),
-        "history": _record_lag(visit, info.group_id, _total(rows)),
+        "total": _total(rows),
+        "history": _record_lag(visit, info.group_id, _total(rows)["lag"]),
         "topics": visit.table("topics", topics, "-lag"),
         "partitions": visit.table("partitions", rows, "-lag"),
         "members": visit.table("members", members, "client"),

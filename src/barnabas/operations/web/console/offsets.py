@@ -2,7 +2,7 @@
 
 import re
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 
 from barnabas.base.time_text import doubt_about, is_plausible_ms, parse_time_ms
@@ -94,10 +94,12 @@ def timestamp_ms(text: str, warn: Callable[[str], None] | None = None) -> int:
     )
 
 
-def log_dirs(visit: Visit) -> list[LogDirInfo]:
+def log_dirs(visit: Visit, brokers: Collection[int] | None = None) -> list[LogDirInfo]:
     """Return the reachable brokers' log directories; none without Describe on the cluster."""
     found = []
     for broker in visit.cluster.broker_ids() if visit.may_inspect else ():
         with suppress(ConnectionLostError):
-            found += describe_log_dirs(visit.cluster, [broker])
+            found += (
+                describe_log_dirs(visit.cluster, [broker]) if brokers is None or broker in brokers else ()
+            )
     return found

@@ -3,11 +3,11 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from barnabas.client.cluster import PartitionInfo, Retry
+from barnabas.client.cluster import Retry
 from barnabas.client.errors import ClientError
-from barnabas.client.replication import cut_off_notice
-from barnabas.client.visibility import Visibility
 from barnabas.operations.diagnosis.watches import Survey
+from barnabas.operations.upkeep.health import Health, Kind, judge
+from barnabas.operations.upkeep.survey import survey
 from barnabas.operations.web.console.formats import duration, size
 from barnabas.operations.web.console.offsets import log_dirs
 from barnabas.operations.web.console.visit import Row, Visit
@@ -17,21 +17,11 @@ _LONG_TRANSACTION_MS = 60_000
 
 
 def overview(visit: Visit) -> Row:
-    topics = visit.cluster.topics()
-    partitions = [one for topic in topics for one in topic.partitions]
-    disks, problems, brokers = log_dirs(visit), [], []
-    leaders = Counter(one.leader for one in partitions)
-    for one in sorted(visit.described.brokers, key=lambda one: one.broker_id):
-        is_silent = visit.may_inspect and all(disk.broker != one.broker_id for disk in disks)
-        state = "fenced" if one.is_fenced else "unreachable" if is_silent else "active"
-        if state != "active":
-            problems.append(
-                f"Broker {one.broker_id} is {state}. Check that it is running and can be reached."
-            )
-        elif visit.may_inspect and (notice := cut_off_notice(visit.cluster, one.broker_id)):
-            state = "cut off"
-            problems.append(f"{notice.capitalize()}. Check the controllers and the network to them.")
-        brokers.append({"broker": one, "state": state, "leaders": leaders[one.broker_id]})
+    with visit.cluster.impatient(retries=True) as cluster:
+        facts = survey(cluster)
+    health = Health.of(one for one in judge(facts).reasons if one.kind is not Kind.UNSEEN)
+    leaders, problems = Counter(one.leader for one in facts.partitions), list[str]()
+    disks = log_dirs(visit, facts.up)
     for disk in disks:
         where = f"Log directory {disk.path} on broker {disk.broker}"
         if disk.error:
@@ -40,18 +30,18 @@ def overview(visit: Visit) -> Row:
             problems.append(
                 f"{where} has only {size(disk.usable_bytes)} free. It goes offline when it is full."
             )
-    problems += _partition_problems(partitions)
     if visit.may_inspect:
         problems += _local_problems(visit)
     return {
         "cluster_id": visit.described.cluster_id,
-        "topics": len(topics),
-        "partitions": len(partitions),
-        "brokers": brokers,
+        "topics": len({one.topic for one in facts.partitions}),
+        "partitions": len(facts.partitions),
+        "brokers": [{"broker": one, "leaders": leaders[one.id]} for one in facts.brokers],
         "disks": disks,
+        "health": health,
         "problems": problems,
-        "survey": _survey(visit, [row["state"] for row in brokers]),
-        "gaps": Visibility(visit.cluster).topics(with_names=False)
+        "survey": _survey(visit, [one.state for one in facts.brokers]),
+        "gaps": facts.gaps
         if visit.may_inspect
         else ["disks, broker health and hidden topics are not checked without Describe on the cluster"],
         "activity": visit.activity() if visit.may_inspect else None,
@@ -69,19 +59,6 @@ def _survey(visit: Visit, broker_states: Sequence[str]) -> Survey | None:
         return None
     finally:
         visit.cluster.retry = retry
-
-
-def _partition_problems(partitions: Sequence[PartitionInfo]) -> Iterator[str]:
-    for what, some in {
-        "no leader and cannot be read or written": [one for one in partitions if one.leader < 0],
-        "replicas out of sync": [
-            one for one in partitions if one.leader >= 0 and len(one.isr) < len(one.replicas)
-        ],
-    }.items():
-        if some:
-            names = ", ".join(f"{one.topic}-{one.partition}" for one in some[:3])
-            subject = "1 partition has" if len(some) == 1 else f"{len(some):,} partitions have"
-            yield f"{subject} {what}: {names}{' and others' if len(some) > 3 else ''}."
 
 
 def _local_problems(visit: Visit) -> Iterator[str]:

@@ -8,6 +8,7 @@ from prometheus_client.metrics_core import Metric
 
 from barnabas.base.durations import bucket_end_us
 from barnabas.operations.web.metrics.cleaner import CLEANER_ROWS, cleaner_families
+from barnabas.operations.web.metrics.cluster import CLUSTER_ROWS
 from barnabas.operations.web.metrics.definition import Catalogue, MetricInfo, beans
 from barnabas.operations.web.metrics.groups import GROUP_ROWS, group_families, lag_time_families
 from barnabas.operations.web.metrics.partitions import PARTITION_ROWS, partition_families
@@ -173,7 +174,7 @@ BROKER_ROWS: Final = (
 AREAS: Final = {
     "Broker": BROKER_ROWS,
     "Topics and partitions": PARTITION_ROWS,
-    "Replication": REPLICATION_ROWS,
+    "Replication": (*CLUSTER_ROWS, *REPLICATION_ROWS),
     "Groups": GROUP_ROWS,
     "Share groups": SHARE_ROWS,
     "Transactions": TRANSACTION_ROWS,
