@@ -819,7 +819,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("console.listener", STRING, None, LOW, "", "own", APPLIED,
      "HOST:PORT of the web console. A port alone is on localhost."),
     ("console.allowed.hosts", STRING, None, LOW, "", "own", APPLIED,
-     "Comma-separated host names that the console accepts besides its own, localhost and IP addresses."),
+     "Comma-separated host names that the console and the metrics listener accept besides their own, "
+     "localhost and IP addresses."),
     ("console.read.only", BOOLEAN, "false", LOW, "", "own", APPLIED,
      "If true, the console has no pages that write or delete."),
     ("console.protobuf.paths", STRING, None, LOW, "", "own", APPLIED,

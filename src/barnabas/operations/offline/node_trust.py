@@ -15,7 +15,12 @@ from barnabas.net.tls_context import make_client_context, make_context
 from barnabas.net.tls_stores import read_key
 from barnabas.server.tls_settings import listener_tls
 
-_KEY_SETTINGS: Final = ("ssl.keystore.", "ssl.key.password", "ssl.enabled.protocols", "ssl.cipher.suites")
+_KEY_SETTINGS: Final[tuple[str, ...]] = (
+    "ssl.keystore.",
+    "ssl.key.password",
+    "ssl.enabled.protocols",
+    "ssl.cipher.suites",
+)
 _TRUST_SETTINGS: Final = ("ssl.truststore.",)
 _FLIGHTS_MAX: Final = 4
 

@@ -95,11 +95,10 @@ def timestamp_ms(text: str, warn: Callable[[str], None] | None = None) -> int:
 
 
 def log_dirs(visit: Visit, brokers: Collection[int] | None = None) -> list[LogDirInfo]:
-    """Return the reachable brokers' log directories; none without Describe on the cluster."""
-    found = []
+    """Return the log directories of those that respond; none without Describe on the cluster."""
+    found: list[LogDirInfo] = []
     for broker in visit.cluster.broker_ids() if visit.may_inspect else ():
-        with suppress(ConnectionLostError):
-            found += (
-                describe_log_dirs(visit.cluster, [broker]) if brokers is None or broker in brokers else ()
-            )
+        if brokers is None or broker in brokers:
+            with suppress(ConnectionLostError):
+                found += describe_log_dirs(visit.cluster, [broker])
     return found
