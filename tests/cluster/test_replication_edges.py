@@ -278,6 +278,7 @@ def test_r16_an_exhausted_throttle_holds_back_only_listed_replicas_outside_the_i
     throttle.count(TOPIC, 0, 1000)
     source.image.config.return_value = {f"{prefix}.replicas": listed}
     assert [throttle.holds_back(outsider.replica(1), node_id) for node_id in (2, 3)] == held
+    assert not throttle.holds_back(outsider.replica(2), 2), "as the follower itself sees it"
 
 
 @pytest.mark.quick(cases=1)

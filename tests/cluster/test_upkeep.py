@@ -142,31 +142,25 @@ def test_cancel_undoes_what_a_killed_run_left_but_keeps_a_standing_throttle(grow
 
 @pytest.mark.parametrize("side", ["leader", "follower"])
 def test_r16_a_throttled_move_does_not_stall_the_producers_of_its_partition(side):
-    """A second, large partition keeps the throttle in debt while the first is about to join the ISR."""
+    """The new replica gets all there is, which leaves the throttle in debt. A burst then puts it behind."""
     with Stage(
         replica_fetch_max_bytes=50_000, replica_lag_time_max_ms=30_000, min_insync_replicas=1
     ) as stage:
-        stage.create([(1,)] * 2, **{f"{side}_replication_throttled_replicas": "*"})
-        for _ in range(40):
-            stage.ask(
-                1,
-                requests.produce(
-                    stage.topic_id, 1, stage.request(bytes(40_000)).topic_data[0].partition_data[0].records
-                ),
-            )
-        stage.ask(
-            1,
-            requests.set_config(ConfigResourceType.BROKER, "", f"{side}.replication.throttled.rate", "5000"),
-        )
-        for number in (0, 1):
-            stage.ask(1, requests.reassign(TOPIC, number, [1, 2]))
-        waits = []
-        while 2 not in stage.state.isr or len(waits) < 200:
-            began_ms = stage.now_ms
-            assert not stage.produce(b"v", timeout_ms=30_000)
-            waits.append(stage.now_ms - began_ms)
-            assert len(waits) < 20_000
-        assert max(waits) < 2500
+        stage.create([(1,)], **{f"{side}_replication_throttled_replicas": "*"})
+        stage.produce(bytes(40_000))
+        rate = f"{side}.replication.throttled.rate"
+        stage.ask(1, requests.set_config(ConfigResourceType.BROKER, "", rate, "5000"))
+        stage.run_for(30_000)  # a new follower last caught up at the time 0
+        stage.send(1, requests.reassign(TOPIC, 0, [1, 2]))
+        leader = stage.replica(1)
+        while not (stage.replica(2) and stage.replica(2).log.log_end_offset):
+            stage.step()
+        with stage.holding(2, 1):
+            assert not any(stage.produce(bytes(40_000)) for _ in range(3))
+        stage.run_until(lambda: leader.replica_set.followers[2].log_end_offset > 0, every_ms=1)
+        began_ms = stage.now_ms
+        assert not stage.produce(b"v", timeout_ms=30_000)
+        assert stage.now_ms - began_ms < 2500
 
 
 def test_with_two_brokers_down_health_and_describe_name_them_and_the_minimum():
