@@ -38,7 +38,9 @@ _ZOOKEEPER_AUTHORIZERS: Final = (
 )
 
 _PLACEHOLDER: Final = r"\$\{[\w.-]+(:[^}]*)?\}|\$\([A-Z_][A-Z0-9_]*\)|\{\{ *[\w.]+ *\}\}"
-"""Of a config provider or a shell, of Kubernetes, and of a template."""
+"""Of a shell, of Kubernetes, or of a template. As only a part of a secret, it may be there by chance."""
+
+_PROVIDER_REFERENCE: Final = r"\$\{[\w.-]+:[\w./:-]+\}"
 
 _PLAIN_PASSWORD: Final = r"""\buser_[^\s=]*\s*=\s*("(?:[^"\\]|\\.)*"|'[^']*'|\S+)"""
 
@@ -111,7 +113,7 @@ def check_placeholders(settings: Settings) -> None:
         elif name == "delegation.token.secret.key":
             secrets.append((f"{source.text}: {name}", text))
     for where, secret in secrets:
-        if re.search(_PLACEHOLDER, secret):
+        if re.fullmatch(_PLACEHOLDER, secret.strip("\"'; ")) or re.search(_PROVIDER_REFERENCE, secret):
             remedy = "" if where == PASSWORDS else "declare its provider in config.providers, or "
             raise SettingsError(
                 f"{where} has a placeholder that was not expanded, and anyone could log in with that text; "

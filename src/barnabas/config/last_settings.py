@@ -54,10 +54,13 @@ class RunSettings:
     @classmethod
     def of(cls, settings: Settings) -> RunSettings:
         def is_stored(key: str) -> bool:
-            return key.isprintable() and (key == DROP_KEY or is_protecting(key))
+            return key.isprintable() and is_protecting(key)
 
+        in_force = {key: _plain(text) for key, text in settings.static_values.items() if is_stored(key)}
+        if dropped := settings.strings(DROP_KEY):
+            in_force[DROP_KEY] = ",".join(dropped)
         return cls(
-            in_force={key: _plain(text) for key, text in settings.static_values.items() if is_stored(key)},
+            in_force=in_force,
             given={key: list(map(_plain, texts)) for key, texts in settings.given.items() if is_stored(key)},
         )
 
@@ -78,6 +81,8 @@ class RunSettings:
         Args:
             dynamic: its dynamic configs apply to both runs, because whoever changed them has decided so.
         """
+        if now.in_force == self.in_force:
+            return []
         present = replace(dynamic, static=now.in_force)
         lost = lost_protections(present, replace(dynamic, static=self.in_force), topics)
         if not lost:

@@ -14,7 +14,15 @@ FIRST, SECOND = "/etc/kafka/server.properties", "/etc/kafka/kraft/server.propert
 
 
 @pytest.mark.parametrize(
-    "secret", ["${env:ADMIN_PASSWORD}", "${ADMIN_PASSWORD}", "${PASSWORD:-x}", "$(PASSWORD)", "a{{password}}"]
+    "secret",
+    [
+        "${env:ADMIN_PASSWORD}",
+        "${ADMIN_PASSWORD}",
+        "${PASSWORD:-x}",
+        "$(PASSWORD)",
+        "{{password}}",
+        "a${env:B}",
+    ],
 )
 def test_a_placeholder_that_would_log_in_is_refused_and_not_printed(secret):
     for text, variables in (
@@ -32,7 +40,7 @@ def test_a_placeholder_that_would_log_in_is_refused_and_not_printed(secret):
     "text",
     [
         f'{SASL}{PROVIDER}{JAAS}user_a="${{file:/secrets:a}}";',
-        f'{SASL}{JAAS}password="${{env:UNUSED}}" user_a="p$a{{s}}s$(w)";',
+        f'{SASL}{JAAS}password="${{env:UNUSED}}" user_a="p${{a}}s$(W)";',
         f'{JAAS}user_a="${{env:NO_SASL_LISTENER}}";',
     ],
 )
