@@ -18,7 +18,7 @@ from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.checkpoint_file import HIGH_WATERMARK_FILE, RECOVERY_POINT_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.loading.directory_check import partitions_in
-from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_config import DEFAULT_RETENTION_MS, LogConfig
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.segment_age import read_max_timestamp
 from barnabas.storage.swap_files import is_offset
@@ -86,7 +86,7 @@ def _exceeded_limits(disk: Disk, path: str, config: LogConfig, at_ms: int) -> It
     if base_offset is None:
         return
     size, written_ms = disk.size(files[base_offset]), disk.mtime_ms(files[base_offset])
-    spared_ms = min(config.retention_ms, LogConfig().retention_ms)  # old records may have been copied in
+    spared_ms = min(config.retention_ms, DEFAULT_RETENTION_MS)  # old records may have been copied in
     if config.retention_ms >= 0 and written_ms + spared_ms < at_ms:
         largest_ms = read_max_timestamp(disk, path, base_offset, size).max_timestamp
         if (written_ms if largest_ms < 0 else largest_ms) + config.retention_ms < at_ms:
