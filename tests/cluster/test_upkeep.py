@@ -126,12 +126,7 @@ def test_ctrl_c_cancels_the_moves_and_removes_the_throttle(grown):
 
 
 def test_cancel_undoes_what_a_killed_run_left_but_keeps_a_standing_throttle(grown):
-    def kill():
-        if partitions(grown)[0].adding_replicas:
-            raise KilledError
-
-    with pytest.raises(KilledError):
-        run(grown, *SLOWLY, on_sleep=kill)
+    leave_a_move(grown)
     standing = "leader.replication.throttled.replicas"
     grown.ask(1, topic_request("slow", [(1,)], **{standing: "*"}))
     assert run(grown, "balance", "--cancel", "--execute").exit_code == 0
@@ -227,3 +222,32 @@ def test_remove_replaces_a_lost_machine_unless_it_had_the_last_copy():
         stage.wait_for_isr(1)
         assert run(stage, "remove", 3, "--gone", "--execute").exit_code == 0
         assert (set(stage.image.brokers), stage.values(2)) == ({1, 2}, [b"kept"])
+
+
+def leave_a_move(stage):
+    """Kill `balance` while it copies the first partition."""
+
+    def kill():
+        if partitions(stage)[0].adding_replicas:
+            raise KilledError
+
+    with pytest.raises(KilledError):
+        run(stage, *SLOWLY, on_sleep=kill)
+
+
+def test_remove_does_not_wait_for_a_copy_to_the_machine_that_is_gone(grown):
+    leave_a_move(grown)
+    grown.kill(3)
+    grown.run_until(lambda: grown.image.brokers[3].fenced)
+    grown.start(4)
+    steps = count()
+
+    def not_for_ever():
+        assert next(steps) < 200
+
+    removal = "remove", 3, "--gone", "--execute"
+    refused = run(grown, *removal, on_sleep=not_for_ever)
+    assert (refused.exit_code, "balance --cancel --execute" in refused.stderr) == (1, True)
+    assert run(grown, "balance", "--cancel", "--execute").exit_code == 0
+    assert run(grown, *removal, on_sleep=not_for_ever).exit_code == 0
+    assert 3 not in grown.image.brokers

@@ -110,6 +110,11 @@ def plan_removal(facts: Facts, broker: int, *, is_gone: bool = False) -> Plan:
             f"`barnabas cluster recover --without {broker}`"
         )
     _require_leaders(facts, hosted)
+    if awaited := facts.down.intersection(other for one in facts.ongoing.values() for other in one.adding):
+        raise PlanError(
+            f"a move to broker {min(awaited)} has begun, and cannot end while it is down. Run "
+            "`barnabas cluster balance --cancel --execute` first"
+        )
     choices = {}
     for one in _interleaved(facts.partitions):
         held = facts.target(one)
