@@ -251,3 +251,23 @@ def test_remove_does_not_wait_for_a_copy_to_the_machine_that_is_gone(grown):
     assert run(grown, "balance", "--cancel", "--execute").exit_code == 0
     assert run(grown, *removal, on_sleep=not_for_ever).exit_code == 0
     assert 3 not in grown.image.brokers
+
+
+def test_no_copy_begins_that_would_make_a_partition_refuse_writes(grown):
+    """The minimum is capped by the number of replicas, and those that a move adds count at once."""
+
+    def set_minimum(value):
+        grown.ask(1, requests.set_config(ConfigResourceType.TOPIC, TOPIC, "min.insync.replicas", value))
+
+    def write():
+        assert not grown.produce(b"v", to=grown.state.leader)
+
+    set_minimum("2")
+    write()
+    for command in (SLOWLY, ("remove", 1, "--throttle", 0.01, "--execute", "--wait", 0)):
+        refused = run(grown, *command, on_sleep=write)
+        assert refused.exit_code == 1
+        assert f"configs alter topics {TOPIC} --set min.insync.replicas=1" in refused.stderr
+    set_minimum("1")
+    assert run(grown, *SLOWLY).exit_code == 0
+    assert grown.replica(2).log.config.min_insync_replicas == 2

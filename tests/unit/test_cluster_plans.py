@@ -197,7 +197,8 @@ def test_a_new_broker_gets_a_share_of_each_topic():
 
 def test_the_minimum_rises_for_the_cluster_and_for_topics_that_set_less():
     topics = {"_schemas": TopicRules(1, True), "strict": TopicRules(3, True), "orders": TopicRules(1)}
-    facts = cluster(*(partition((1,), topic=name) for name in topics), topics=topics, min_isr=1)
+    partitions = (partition(range(1, 1 + rules.min_isr), topic=name) for name, rules in topics.items())
+    facts = cluster(*partitions, topics=topics, min_isr=1)
     assert plan_balance(facts, replicas=3).minimums == {"": 2, "_schemas": 2}
     assert plan_balance(facts, replicas=3, is_whole=False).minimums == {"_schemas": 2, "orders": 2}
     assert not plan_balance(facts, replicas=2).minimums

@@ -190,7 +190,26 @@ def _assignments(
 
 def _moves(facts: Facts, after: Mapping[PartitionInfo, tuple[int, ...]]) -> list[Move]:
     moves = (Move(one.topic, one.partition, facts.target(one), replicas) for one, replicas in after.items())
-    return sorted(one for one in moves if one.before != one.after)
+    changes = sorted(one for one in moves if one.before != one.after)
+    _require_writes(facts, changes)
+    return changes
+
+
+def _require_writes(facts: Facts, moves: Sequence[Move]) -> None:
+    """The number of replicas caps a partition's minimum, and a new replica counts before it is in sync."""
+    capped = [
+        one
+        for one in moves
+        if one.copies and len(one.before) < facts.rules(one.topic).min_isr and facts.up.issuperset(one.before)
+    ]
+    if capped:
+        first, more = capped[0], len({one.topic for one in capped}) - 1
+        others = f", and do likewise for {counted(more, 'other topic')}" * bool(more)
+        raise PlanError(
+            f"{first.topic} has fewer replicas than min.insync.replicas={facts.rules(first.topic).min_isr}, "
+            "so it would refuse writes with acks=all while it is copied. First run `barnabas configs alter "
+            f"topics {first.topic} --set min.insync.replicas={len(first.before)}`{others}"
+        )
 
 
 def _ongoing(facts: Facts, partitions: Sequence[PartitionInfo]) -> dict[TopicPartition, Ongoing]:
