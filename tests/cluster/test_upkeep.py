@@ -10,9 +10,12 @@ from unittest import mock
 import pytest
 from click.testing import CliRunner
 
+from barnabas.base.errors import ErrorCode
 from barnabas.cli import cluster as cluster_command
 from barnabas.cli import cluster_health, cluster_moves
+from barnabas.client.errors import BrokerError
 from barnabas.metadata.image import ConfigResourceType
+from barnabas.protocol.api_keys import ApiKey
 from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, SimulatedCluster
@@ -271,3 +274,29 @@ def test_no_copy_begins_that_would_make_a_partition_refuse_writes(grown):
     set_minimum("1")
     assert run(grown, *SLOWLY).exit_code == 0
     assert grown.replica(2).log.config.min_insync_replicas == 2
+
+
+def denying(denied):
+    class Client(SimulatedCluster):
+        def request_controller(self, api_key, *more):
+            if api_key == denied:
+                raise BrokerError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, denied.name)
+            return super().request_controller(api_key, *more)
+
+    return Client
+
+
+def test_an_error_cancels_no_move_that_had_begun_before(grown):
+    leave_a_move(grown)
+    with pytest.raises(BrokerError):
+        run(grown, "balance", "--execute", client=denying(ApiKey.INCREMENTAL_ALTER_CONFIGS))
+    grown.run_for(200)
+    assert partitions(grown)[0].adding_replicas
+
+
+def test_a_move_that_cannot_be_cancelled_keeps_its_throttle(grown):
+    leave_a_move(grown)
+    with pytest.raises(BrokerError):
+        run(grown, "balance", "--cancel", "--execute", client=denying(ApiKey.ALTER_PARTITION_REASSIGNMENTS))
+    grown.run_for(200)
+    assert len(throttles(grown)) == 4

@@ -248,11 +248,13 @@ def _carry_out(cluster: Cluster, plan: Plan, topics: Collection[str], megabytes:
             else:
                 _move(execution)
             _await(cluster, lambda: execution.settle(survey(cluster, topics)))
-    except KeyboardInterrupt, ClientError:
+    except (KeyboardInterrupt, ClientError) as cause:
         cluster.begin_shutdown()
         try:
-            execution.cancel()
-            print_notice("the unfinished moves are cancelled, and the throttle is removed")
+            if left := execution.cancel(only_own=isinstance(cause, ClientError)):
+                print_notice(f"this run's moves are cancelled, but not {counted(left, 'earlier move')}")
+            else:
+                print_notice("the unfinished moves are cancelled, and the throttle is removed")
         except ClientError as error:
             print_warning(f"moves or their throttle may be left ({error}); run this again, or with --cancel")
         raise

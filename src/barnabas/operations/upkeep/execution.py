@@ -101,13 +101,18 @@ class Execution:
         touched = {*self._plan.throttled, *(topic for topic, _ in self._begun)}
         return next((f"{topic} is still throttled" for topic in facts.throttled if topic in touched), None)
 
-    def cancel(self) -> None:
-        """Cancel the unfinished moves, and remove the throttle."""
+    def cancel(self, *, only_own: bool = False) -> int:
+        """Cancel the unfinished moves, and then remove their throttle. Return how many moves go on.
+
+        Args:
+            only_own: leave those that had begun before this run.
+        """
         self._waiting.clear()
-        try:
-            reassign(self._cluster, dict.fromkeys(self._ongoing()))
-        finally:
-            self._throttles.limit({})
+        ongoing = self._ongoing()
+        left = {key: one for key, one in ongoing.items() if only_own and self._plan.ongoing.get(key) == one}
+        reassign(self._cluster, dict.fromkeys(ongoing.keys() - left.keys()))
+        self._throttles.limit(left)
+        return len(left)
 
     def _ongoing(self) -> dict[TopicPartition, Ongoing]:
         return {key: one for key, one in list_reassignments(self._cluster).items() if key in self._begun}
