@@ -300,3 +300,11 @@ def test_a_move_that_cannot_be_cancelled_keeps_its_throttle(grown):
         run(grown, "balance", "--cancel", "--execute", client=denying(ApiKey.ALTER_PARTITION_REASSIGNMENTS))
     grown.run_for(200)
     assert len(throttles(grown)) == 4
+
+
+def test_balance_keeps_a_rate_that_was_set_without_any_list(grown):
+    rate = "leader.replication.throttled.rate"
+    grown.ask(1, requests.set_config(ConfigResourceType.BROKER, "", rate, "7000000"))
+    done = run(grown, *SLOWLY)
+    assert (done.exit_code, "instead of --throttle" in done.stderr) == (0, True)
+    assert grown.image.config(ConfigResourceType.BROKER, "").get(rate) == "7000000"

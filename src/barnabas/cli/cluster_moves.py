@@ -240,7 +240,10 @@ def _print_moves(facts: Facts, plan: Plan) -> None:
 
 def _carry_out(cluster: Cluster, plan: Plan, topics: Collection[str], megabytes: float, at_once: int) -> None:
     rate = max(round(megabytes * 1e6), 1) if megabytes else 0
-    execution = Execution(cluster, plan, Throttles(cluster, topics, rate), at_once)
+    throttles = Throttles(cluster, topics, rate)
+    if throttles.keeps_rate and rate and any(one.copies for one in plan.moves):
+        print_notice("the brokers' default config has a throttled rate, which applies instead of --throttle")
+    execution = Execution(cluster, plan, throttles, at_once)
     try:
         with termination_as_interrupt():
             if plan.cancels:

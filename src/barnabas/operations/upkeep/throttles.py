@@ -27,6 +27,9 @@ class Throttles:
     Args:
         topics: those whose throttles may be changed; empty for all.
         rate: in bytes per second; 0 for none.
+
+    Attributes:
+        keeps_rate: the brokers have a rate that no run on these topics has left, and it applies instead.
     """
 
     def __init__(self, cluster: Cluster, topics: Collection[str], rate: int) -> None:
@@ -41,7 +44,7 @@ class Throttles:
         }
         self._lists = {topic: one.throttled for topic, one in listed.items() if topic not in self._foreign}
         has_rate = any(one.name in _RATES for one in configs.describe(cluster, _ALL_BROKERS))
-        self._may_set_rate = not (has_rate and self._foreign)
+        self.keeps_rate = has_rate and bool(self._foreign or not listed)
         self._stored_rate = _UNKNOWN if has_rate and self._lists else ""
 
     def limit(self, moving: Mapping[TopicPartition, Ongoing]) -> None:
@@ -52,7 +55,7 @@ class Throttles:
         wanted = _lists_of(moving if self._rate else {}, self._foreign)
         for topic, lists in wanted.items():
             self._store_lists(topic, lists)
-        if self._may_set_rate and (rate := self._rate * bool(wanted)) != self._stored_rate:
+        if not self.keeps_rate and (rate := self._rate * bool(wanted)) != self._stored_rate:
             self._stored_rate = _UNKNOWN
             _alter(self._cluster, _ALL_BROKERS, dict.fromkeys(_RATES, rate))
             self._stored_rate = rate
