@@ -179,6 +179,33 @@ def test_convert_changes_nothing_before_it_can_write_files_that_work(tmp_path):
     assert {path.name: path.read_text() for path in (tmp_path / "cluster").iterdir()} == written
 
 
+@pytest.fixture
+def converting(tmp_path):
+    """Return a function that converts a stopped node with the log directories `data` and `more`."""
+    with BarnabasBroker(tmp_path) as alone:
+        pass
+    (tmp_path / "more").mkdir()
+    own = {"log.dirs": f"{alone.data_dir},{tmp_path / 'more'}", "listeners": "PLAINTEXT://kafka1:9092"}
+
+    def convert(*options, settings=(), env=None):
+        (config := tmp_path / "server.properties").write_text(format_properties(own | dict(settings)))
+        line = ["cluster", "convert", alone.data_dir, "--config", config, "--controller-dir", tmp_path / "c"]
+        line += ["--controller-address=kafka1:9094", "--broker=kafka2", "--execute", *options]
+        return CliRunner().invoke(root, list(map(str, line)), env=env, catch_exceptions=False)
+
+    return convert
+
+
+def broker_file(tmp_path, node_id):
+    return parse_properties((tmp_path / "cluster" / f"broker-{node_id}.properties").read_text())
+
+
+@pytest.mark.extended
+def test_naming_the_first_log_directory_keeps_the_others(converting, tmp_path):
+    assert converting().exit_code == 0
+    assert broker_file(tmp_path, 1)["log.dirs"].endswith(f",{tmp_path / 'more'}")
+
+
 @pytest.mark.interop
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("first", [BARNABAS, pytest.param(KAFKA, marks=pytest.mark.slow)])

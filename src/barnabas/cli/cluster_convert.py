@@ -2,6 +2,8 @@
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -83,8 +85,8 @@ def convert(
 
     The metadata moves to a new controller directory, and the records stay where they are. With --config,
     the command checks everything and shows its plan, and --execute converts the stopped broker. DATA_DIR
-    takes the place of the file's log.dirs. Without --config, the command converts DATA_DIR at once, and
-    prints a few settings. If it is interrupted, run it again.
+    takes the place of the file's log.dirs, unless the file names it. Without --config, the command converts
+    DATA_DIR at once, and prints a few settings. If it is interrupted, run it again.
 
     \b
     Examples:
@@ -103,8 +105,7 @@ def convert(
     if wrong := [one for one in hosts if not one or "/" in one or "," in one or one.count(":") == 1]:
         raise click.UsageError(f"--broker takes one host name without a port, not {wrong[0]!r}")
     try:
-        given_dir = (os.path.abspath(data_dir), OVERRIDE) if data_dir else None
-        settings = load_settings(files=[config], environ=os.environ, data_dir=given_dir) if config else None
+        settings = _settings(config, data_dir) if config else None
         if settings is not None and settings.is_clustered:
             raise MetadataError(f"{config} is already that of a broker in a cluster")
         conversion = Conversion(
@@ -122,6 +123,22 @@ def convert(
             _grow(conversion, config, hosts, replication_port, folder, execute=execute, output=output)
     except (MetadataError, ConfigError, SettingsError, TlsConfigError, OSError) as error:
         raise CommandFailed(str(error)) from error
+
+
+def _settings(config: str, data_dir: str | None) -> Settings:
+    """Return the node's settings. A `data_dir` that they name must not displace their other directories."""
+    load = partial(load_settings, files=[config], environ=os.environ)
+    if data_dir is None:
+        return load()
+    with suppress(SettingsError):  # they may be complete only with the directory
+        settings = load()
+        if os.path.realpath(data_dir) in map(os.path.realpath, _data_dirs(settings)):
+            return settings
+    return load(data_dir=(os.path.abspath(data_dir), OVERRIDE))
+
+
+def _data_dirs(settings: Settings) -> list[str]:
+    return [_metadata_dir(settings), *settings.log_dirs]
 
 
 def _metadata_dir(settings: Settings) -> str:
