@@ -206,6 +206,13 @@ def test_naming_the_first_log_directory_keeps_the_others(converting, tmp_path):
     assert broker_file(tmp_path, 1)["log.dirs"].endswith(f",{tmp_path / 'more'}")
 
 
+@pytest.mark.extended
+def test_convert_puts_nothing_into_a_directory_of_a_node(converting, tmp_path):
+    for option, path in (("--controller-dir", "more/c"), ("--write-to", "more/f"), ("--write-to", "c/f")):
+        assert f"choose another {option}" in converting(option, tmp_path / path).stderr
+        assert not (tmp_path / path).exists()
+
+
 @pytest.mark.interop
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("first", [BARNABAS, pytest.param(KAFKA, marks=pytest.mark.slow)])

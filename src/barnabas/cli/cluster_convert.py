@@ -176,6 +176,13 @@ def _grow(
         replication_port=port,
         hosts=hosts,
     )
+    for option, path, others in (
+        ("--controller-dir", conversion.target, _data_dirs(conversion.settings)),
+        ("--write-to", folder, [*_data_dirs(conversion.settings), conversion.target]),
+    ):
+        for other in map(os.path.realpath, others):
+            if f"{os.path.realpath(path)}/".startswith(f"{other}/"):
+                raise MetadataError(f"{path} is inside {other}; choose another {option}")
     files = plan_files(config, conversion.settings, layout, folder)
     defaults, notes = conversion.check(may_run=not execute), [*files.notes, _BACKUPS_END]
     if defaults is None:
