@@ -213,6 +213,15 @@ def test_convert_puts_nothing_into_a_directory_of_a_node(converting, tmp_path):
         assert not (tmp_path / path).exists()
 
 
+@pytest.mark.extended
+def test_a_further_broker_listens_on_no_address_of_the_first_machine(converting, tmp_path):
+    kept = {"console.listener": "8080", "schema.registry.listener": "0.0.0.0:8081"}
+    done = converting(settings=kept | {"metrics.listener": "10.0.0.1:9308", "broker.rack": "a"})
+    assert "broker.rack=a" in done.stdout, done.output
+    assert broker_file(tmp_path, 1)["metrics.listener"] == "10.0.0.1:9308"
+    assert (kept | {"metrics.listener": "kafka2:9308"}).items() <= broker_file(tmp_path, 2).items()
+
+
 @pytest.mark.interop
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("first", [BARNABAS, pytest.param(KAFKA, marks=pytest.mark.slow)])

@@ -18,6 +18,7 @@ from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK, EXIT_USAGE
 from barnabas.cli.serve_options import ServeOptions, parse_topics
 from barnabas.client.address import address_text, parse_address, parse_container_address
+from barnabas.config.listeners import WEB_LISTENERS
 from barnabas.server.collector import tune_collector
 from barnabas.system.file_calls import remove_tree
 from barnabas.system.journal import PriorityFormatter, is_journal, log_to_stderr, with_priority
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from barnabas.storage.loading.scans import RecoveryProgress
     from barnabas.testing.seed import Seed
 
-_WEB_LISTENERS = ("metrics.listener", "console.listener", "schema.registry.listener")
 _LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 _STDERR = 2
 _DATA_NAME = "barnabas"
@@ -196,7 +196,7 @@ def _make_node(settings: Settings, options: ServeOptions) -> Broker | Controller
             "process.roles=controller needs --testing: the embedded controller is a single point of failure; "
             "use Apache Kafka's controllers in production"
         )
-    if any(map(settings.text, _WEB_LISTENERS)):
+    if any(map(settings.text, WEB_LISTENERS)):
         raise UsageError("the embedded controller has no metrics or console, and no schema registry")
     from barnabas.server.controller_node import ControllerServer
 
@@ -282,7 +282,7 @@ def start_metrics(
         UsageError: an address is invalid or cannot be bound, or packages are missing.
     """
     metrics, console, registry = (
-        bind_address(key, text) if (text := settings.text(key)) else None for key in _WEB_LISTENERS
+        bind_address(key, text) if (text := settings.text(key)) else None for key in WEB_LISTENERS
     )
     for prefix, address, names in (
         ("console", console, ("allowed.hosts", "read.only", "protobuf.paths", "protobuf.messages")),
@@ -323,7 +323,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> Settings:
         if not options.data_dir:
             _warn("--data-dir is empty, so the current directory is used")
         data_dir = (os.path.abspath(options.data_dir), SettingSource("--data-dir"))
-    addresses = zip(_WEB_LISTENERS, (options.metrics, options.console, options.schema_registry), strict=True)
+    addresses = zip(WEB_LISTENERS, (options.metrics, options.console, options.schema_registry), strict=True)
     web = [f"{key}={address}" for key, address in addresses if address is not None]
     unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
     if options.drop_protections:

@@ -14,6 +14,8 @@ from typing import Final
 
 from barnabas.system.sockets import host_name
 
+WEB_LISTENERS: Final = ("metrics.listener", "console.listener", "schema.registry.listener")
+
 _WILDCARDS: Final = frozenset(("", "0.0.0.0", "::"))
 _LOOPBACK: Final = frozenset(("localhost", "127.0.0.1", "::1"))
 _PORT_MAX: Final = 65535

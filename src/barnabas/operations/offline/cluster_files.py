@@ -8,12 +8,13 @@ SCRAM only once the quorum has a leader.
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from barnabas.client.address import address_text
+from barnabas.client.address import address_text, parse_address
 from barnabas.config.definitions import LISTENER_PREFIX
-from barnabas.config.listeners import ListenerAddress, SecurityProtocol, advertised_address
+from barnabas.config.listeners import WEB_LISTENERS, ListenerAddress, SecurityProtocol, advertised_address
 from barnabas.config.policy import STANDARD_AUTHORIZER
 from barnabas.config.settings import Settings
 from barnabas.config.topic_table import TOPIC_SYNONYMS
@@ -244,6 +245,11 @@ def _broker(
             [replace(one, host=host) if is_moved(one) else one for one in some]
             for some in (bound, advertised)
         )
+        for name in WEB_LISTENERS:
+            with suppress(ValueError):  # it is not set, or is a port alone
+                first, port = parse_address(settings.text(name) or "", default_port=None)
+                if is_moved(ListenerAddress(name=name, host=first, port=port)):
+                    shared = shared | {name: address_text(host, port)}
     protocols = [
         *(f"{one.name}:{one.security_protocol.name}" for one in bound),
         f"{CONTROLLER}:{protocol.name}",

@@ -84,6 +84,8 @@ def plan_files(config: str, settings: Settings, layout: Layout, folder: str) -> 
             )
     if layout.hosts and (settings.text("remote.log.storage.url") or "").startswith("file:"):
         notes.append("The directory in remote.log.storage.url must be the same shared one on every machine.")
+    if layout.hosts and (rack := settings.text("broker.rack")):
+        notes.append(f"Every broker's file has broker.rack={rack}. Correct it for a machine in another rack.")
     if variables := sorted(name for name in os.environ if name.startswith("KAFKA_")):
         notes.append(
             f"The files do not hold what variables set, such as {variables[0]}. Set those on every broker."
