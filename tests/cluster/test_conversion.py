@@ -222,6 +222,16 @@ def test_a_further_broker_listens_on_no_address_of_the_first_machine(converting,
     assert (kept | {"metrics.listener": "kafka2:9308"}).items() <= broker_file(tmp_path, 2).items()
 
 
+@pytest.mark.extended
+def test_convert_refuses_a_variable_that_would_override_the_nodes_login(converting, tmp_path):
+    authorizer = {"authorizer.class.name": AUTHORIZER["authorizer.class.name"]}
+    refused = converting(settings=authorizer, env={"KAFKA_SUPER_USERS": "User:admin"})
+    assert (refused.exit_code, "a variable sets super.users" in refused.stderr) == (1, True), refused.output
+    assert not (tmp_path / "cluster").exists()
+    done = converting(env={"KAFKA_HOME": "/opt/kafka"})
+    assert (done.exit_code, "variables" in done.stdout) == (0, False)
+
+
 @pytest.mark.interop
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("first", [BARNABAS, pytest.param(KAFKA, marks=pytest.mark.slow)])

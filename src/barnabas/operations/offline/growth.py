@@ -7,9 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from barnabas.config.environment import Environment
 from barnabas.config.java_properties import format_properties, parse_properties
 from barnabas.config.settings import Settings, load_settings
-from barnabas.config.sources import read_text_file
+from barnabas.config.sources import Values, read_text_file
 from barnabas.metadata.records import MetadataError
 from barnabas.operations.offline.cluster_files import (
     NODE_LOGIN_KEY,
@@ -68,7 +69,10 @@ def plan_files(config: str, settings: Settings, layout: Layout, folder: str) -> 
         ]
     login = _earlier_login(os.path.join(folder, f"controller-{layout.controller_id}.properties"))
     login = login or NodeLogin(f"node-{secrets.token_hex(4)}", secrets.token_hex(24))
-    for name, values in cluster_files(given, settings, layout, login, tls).items():
+    files = cluster_files(given, settings, layout, login, tls)
+    variables = Environment(os.environ, read_text_file).values()
+    _require_effect(files[f"broker-{settings.node_id}.properties"], given, variables)
+    for name, values in files.items():
         text = f"# A node of cluster {layout.cluster_id}.\n{format_properties(values)}"
         contents[os.path.join(folder, name)] = text
     for path, text in contents.items():
@@ -86,11 +90,20 @@ def plan_files(config: str, settings: Settings, layout: Layout, folder: str) -> 
         notes.append("The directory in remote.log.storage.url must be the same shared one on every machine.")
     if layout.hosts and (rack := settings.text("broker.rack")):
         notes.append(f"Every broker's file has broker.rack={rack}. Correct it for a machine in another rack.")
-    if variables := sorted(name for name in os.environ if name.startswith("KAFKA_")):
+    if variables:
         notes.append(
-            f"The files do not hold what variables set, such as {variables[0]}. Set those on every broker."
+            f"The files do not hold what variables set, such as {min(variables)}. Set those on every broker."
         )
     return NodeFiles(folder=folder, contents=contents, notes=notes)
+
+
+def _require_effect(written: Mapping[str, str], given: Mapping[str, str], variables: Values) -> None:
+    """Refuse a variable that would override what the conversion changes in the broker's file."""
+    for name, (text, _) in sorted(variables.items()):
+        if name in written and written[name] not in (text, given.get(name)):
+            raise MetadataError(
+                f"a variable sets {name}, and would override the cluster's value; move it to the node's file"
+            )
 
 
 def _earlier_login(path: str) -> NodeLogin | None:
