@@ -308,3 +308,17 @@ def test_balance_keeps_a_rate_that_was_set_without_any_list(grown):
     done = run(grown, *SLOWLY)
     assert (done.exit_code, "instead of --throttle" in done.stderr) == (0, True)
     assert grown.image.config(ConfigResourceType.BROKER, "").get(rate) == "7000000"
+
+
+def test_a_long_run_takes_away_no_replica_that_a_partition_has_got_meanwhile(grown):
+    planned = json.loads(run(grown, "balance", "--topic", TOPIC, "-o", "json").stdout)["moves"]
+    last = planned[-1]["partition"]
+    pending = [requests.reassign(TOPIC, last, [1, 2, 3])]
+
+    def replicate():
+        if pending:
+            grown.ask(1, pending.pop())
+
+    done = run(grown, "balance", "--topic", TOPIC, "--at-once", 1, "--execute", on_sleep=replicate)
+    assert partitions(grown)[last].replicas == (1, 2, 3)
+    assert (done.exit_code, "run this command again" in done.stderr) == (1, True)

@@ -4,13 +4,14 @@ from collections import deque
 from typing import NamedTuple
 
 from barnabas.client import configs
-from barnabas.client.cluster import Cluster
+from barnabas.client.cluster import Cluster, metadata_request
 from barnabas.client.reassignments import Ongoing, TopicPartition, elect_leaders, list_reassignments, reassign
 from barnabas.config.definitions import MIN_INSYNC_REPLICAS
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.operations.upkeep.facts import Facts
 from barnabas.operations.upkeep.plans import Plan
 from barnabas.operations.upkeep.throttles import Throttles
+from barnabas.protocol.api_keys import ApiKey
 
 
 class Progress(NamedTuple):
@@ -50,6 +51,7 @@ class Execution:
                 starting[one.key] = Ongoing(one.before, one.after)
                 room -= bool(one.copies)
         self._waiting += later
+        starting = self._still_as_planned(starting)
         moving = ongoing | starting
         self._throttles.limit(moving)
         self._begun |= starting.keys()
@@ -58,6 +60,23 @@ class Execution:
         awaited = sorted(needed.difference(self._cluster.broker_ids()))
         copying = sorted(key for key, one in moving.items() if one.adding)
         return Progress(self._total - len(self._waiting) - len(moving), self._total, copying, awaited)
+
+    def _still_as_planned(self, moves: dict[TopicPartition, Ongoing]) -> dict[TopicPartition, Ongoing]:
+        """Leave out a partition whose replicas somebody else has changed since the plan was made."""
+        if not moves:
+            return moves
+        request = metadata_request(sorted({topic for topic, _ in moves}), create=False)
+        replicas = {
+            (topic.name, one.partition_index): set(one.replica_nodes)
+            for topic in self._cluster.request_any(ApiKey.METADATA, request).topics
+            for one in topic.partitions
+        }
+        return {
+            key: one
+            for key, one in moves.items()
+            # A broker may not know yet that an earlier move has ended.
+            if key in self._plan.ongoing or replicas.get(key) == set(one.original)
+        }
 
     def settle(self, facts: Facts) -> str | None:
         """Elect leaders and raise minimums. Return the first way in which `facts` differ from the plan."""
