@@ -5,11 +5,12 @@ import os
 import shlex
 import sys
 import time
+from contextlib import nullcontext
 from unittest.mock import patch
 
 import pytest
 
-from barnabas.base.broker_files import PROTECTIONS_FILE
+from barnabas.base.broker_files import CLOCK, PROTECTIONS_FILE
 from barnabas.cli.serve import settings_of
 from barnabas.cli.serve_options import parse_serve_options
 from barnabas.config.settings import SettingsError, load_settings
@@ -199,6 +200,22 @@ def test_records_that_were_copied_in_or_that_expired_during_a_downtime_show_noth
     for file in (tmp_path / "down").iterdir():
         os.utime(file, (stopped_s := time.time() - 55 * 86_400, stopped_s))
     ThreadedBroker(tmp_path / "down").stop()
+
+
+@pytest.mark.parametrize(
+    ("trusted_days_ago", "seen_days_ago", "is_refused"), [(59, 0, False), (30, 0, True), (59, 1, True)]
+)
+def test_what_the_hold_after_a_downtime_kept_shows_nothing(
+    tmp_path, trusted_days_ago, seen_days_ago, is_refused
+):
+    """In the second case the records were overdue before the downtime. In the third, Kafka ran after it."""
+    make_old_records(tmp_path)
+    trusted_ms, seen_ms = (
+        int(1000 * (time.time() - 600 - days * 86_400)) for days in (trusted_days_ago, seen_days_ago)
+    )
+    (tmp_path / CLOCK.name).write_text(f"{trusted_ms} {seen_ms}\n")
+    with pytest.raises(StartError, match="t-0 has records") if is_refused else nullcontext():
+        ThreadedBroker(tmp_path).stop()
 
 
 def test_the_registration_shows_a_login(tmp_path):

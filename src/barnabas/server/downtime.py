@@ -41,17 +41,34 @@ class ClockReading(NamedTuple):
     def lead_ms(self) -> int:
         return self.seen_ms - self.trusted_ms
 
+    def is_held_at(self, at_ms: int) -> bool:
+        return bool(self.lead_ms) and self.seen_ms <= at_ms < self.seen_ms + HOLD_MS
+
     def at_startup(self, now_ms: int) -> ClockReading:
         """Return the reading for a run that starts now.
 
         A hold ends an hour after it began, or frequent restarts could suspend retention for ever.
         """
-        if self.lead_ms and self.seen_ms <= now_ms < self.seen_ms + HOLD_MS:
+        if self.is_held_at(now_ms):
             return self
         last_ms = self.seen_ms if self.seen_ms <= now_ms else self.trusted_ms
         if now_ms - last_ms > DOWNTIME_MS_MAX:
             return ClockReading(last_ms, now_ms)
         return ClockReading(now_ms, now_ms)
+
+
+def read_clock(disk: Disk, root: str) -> ClockReading | None:
+    """Return the file's content, or None without a file. Raises OSError or ValueError."""
+    path = f"{root}/{broker_files.CLOCK.name}"
+    if not disk.exists(path):
+        return None
+    times = bytes(read_entries(disk, path)).split()
+    if len(times) != len(ClockReading._fields) or not all(map(bytes.isdigit, times)):
+        raise ValueError("it does not have two times")
+    reading = ClockReading(*map(int, times))
+    if reading.lead_ms and reading.lead_ms <= DOWNTIME_MS_MAX:
+        raise ValueError("its two times contradict each other")
+    return reading
 
 
 class DowntimeWatch:
@@ -74,7 +91,7 @@ class DowntimeWatch:
         now_ms = self._clock.wall_ms()
         last_ms = now_ms if last_record_ms < 0 else last_record_ms
         try:
-            self._stored = self._read()
+            self._stored = read_clock(self._disk, self._root)
         except (OSError, ValueError) as error:
             # The last record may have the time of the same wrong clock, so it cannot stand in alone.
             _log.warning("cannot read %s, so a wrong clock could go unnoticed: %s", self._path, error)
@@ -84,18 +101,6 @@ class DowntimeWatch:
         if reading.lead_ms:
             self._clock.note_lead(reading.lead_ms, reading.seen_ms, is_downtime=True)
         self._store(reading, run_inline)
-
-    def _read(self) -> ClockReading | None:
-        """Return the file's content, or None without a file. Raises OSError or ValueError."""
-        if not self._disk.exists(self._path):
-            return None
-        times = bytes(read_entries(self._disk, self._path)).split()
-        if len(times) != len(ClockReading._fields) or not all(map(bytes.isdigit, times)):
-            raise ValueError("it does not have two times")
-        reading = ClockReading(*map(int, times))
-        if reading.lead_ms and reading.lead_ms <= DOWNTIME_MS_MAX:
-            raise ValueError("its two times contradict each other")
-        return reading
 
     def check(self) -> None:
         now_ms = self._clock.wall_ms()

@@ -14,6 +14,7 @@ from barnabas.config.downgrades import open_listener_names
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.metadata.topic_configs import LogConfigs
+from barnabas.server.downtime import read_clock
 from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.checkpoint_file import HIGH_WATERMARK_FILE, RECOVERY_POINT_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -25,7 +26,7 @@ from barnabas.storage.swap_files import is_offset
 from barnabas.system.disk import Disk
 
 _OVERDUE_MS_MIN: Final = 2 * 3_600_000
-"""Longer than the hold after a downtime, during which a broker runs and deletes nothing."""
+"""Longer than the hold after a step of the clock, during which a broker runs and deletes nothing."""
 
 _SASL: Final = (SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL)
 
@@ -50,7 +51,8 @@ def lost_retention(
     assert isinstance(interval_ms, int)
     log_configs = LogConfigs(lambda: brokers)
     for root in roots:
-        overdue_ms = _last_ran_ms(disk, root) - max(_OVERDUE_MS_MIN, 2 * interval_ms)
+        expired_ms = _without_held_downtime(disk, roots, _last_ran_ms(disk, root))
+        overdue_ms = expired_ms - max(_OVERDUE_MS_MIN, 2 * interval_ms)
         for key in partitions_in(disk, root) if overdue_ms > 0 else ():
             overrides = image.config(ConfigResourceType.TOPIC, key.topic)
             config = log_configs.of(overrides)
@@ -76,6 +78,15 @@ def _last_ran_ms(disk: Disk, root: str) -> int:
         with suppress(OSError):
             times_ms.append(disk.mtime_ms(f"{root}/{name}"))
     return max(times_ms)
+
+
+def _without_held_downtime(disk: Disk, roots: Sequence[str], ran_ms: int) -> int:
+    """Return the time that expiry went by at `ran_ms`. It is earlier in the hold after a long downtime."""
+    for root in roots:
+        with suppress(OSError, ValueError):
+            if (reading := read_clock(disk, root)) and reading.is_held_at(ran_ms):
+                return ran_ms - reading.lead_ms
+    return ran_ms
 
 
 def _exceeded_limits(disk: Disk, path: str, config: LogConfig, at_ms: int) -> Iterator[str]:
