@@ -1,8 +1,10 @@
 """Nothing expires by accident: after a backfill, before a group has read it, or under a wrong clock."""
 
+import errno
 import os
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
@@ -10,6 +12,7 @@ from barnabas.base import broker_files
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.metadata.topic_configs import topic_log_config
 from barnabas.protocol import messages as m
+from barnabas.server.broker import StartError
 from barnabas.server.downtime import ClockReading
 from barnabas.storage.retention import RetentionRules
 from barnabas.tiered.history import is_expired
@@ -280,6 +283,20 @@ def test_a_corrupt_file_holds_expiry_although_the_last_record_has_the_wrong_time
         (used / broker_files.EXPIRY_HOLD.name).unlink()
         broker.check_everything()
         assert broker.start_offset("orders") == 1
+
+
+def test_a_corrupt_file_stops_startup_if_the_hold_cannot_be_written(used):
+    with booted(used, YEAR_MS) as broker:
+        assert has_everything(broker)
+    file = used / broker_files.CLOCK.name
+    file.write_bytes(corrupt := bytes(28))
+    full = OSError(errno.ENOSPC, "No space left on device")
+    with patch("barnabas.storage.expiry_hold_file.write_file_durably", side_effect=full):
+        with pytest.raises(StartError, match=r"No space left.* delete .*barnabas-clock"):
+            booted(used, YEAR_MS + 20 * MINUTE_MS).stop()
+        assert file.read_bytes() == corrupt
+        file.unlink()
+        booted(used, YEAR_MS + 20 * MINUTE_MS).stop()
 
 
 def test_the_hold_applies_on_a_full_disk(used):

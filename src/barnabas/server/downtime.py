@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 
 from barnabas.base import broker_files
 from barnabas.base.timeline import HOLD_MS, LEAD_MS_MIN, Timeline
+from barnabas.metadata.records import MetadataError
 from barnabas.storage.expiry_hold_file import request_hold
 from barnabas.storage.indexes.index_file import read_entries
-from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.worker import RunBlocking, run_inline
 
@@ -87,6 +87,8 @@ class DowntimeWatch:
 
         Args:
             last_record_ms: the time of the last metadata record, or -1. It stands in for a missing file.
+        Raises:
+            MetadataError: the file is corrupt, and the hold that makes up for it cannot be written.
         """
         now_ms = self._clock.wall_ms()
         last_ms = now_ms if last_record_ms < 0 else last_record_ms
@@ -95,12 +97,21 @@ class DowntimeWatch:
         except (OSError, ValueError) as error:
             # The last record may have the time of the same wrong clock, so it cannot stand in alone.
             _log.warning("cannot read %s, so a wrong clock could go unnoticed: %s", self._path, error)
-            with warning_on_failure(f"put expiry on hold in {self._root}"):
-                request_hold(self._disk, self._root)
+            self._request_hold()
         reading = (self._stored or ClockReading(last_ms, last_ms)).at_startup(now_ms)
         if reading.lead_ms:
             self._clock.note_lead(reading.lead_ms, reading.seen_ms, is_downtime=True)
         self._store(reading, run_inline)
+
+    def _request_hold(self) -> None:
+        try:
+            request_hold(self._disk, self._root)
+        except OSError as error:
+            raise MetadataError(
+                f"cannot put expiry on hold in {self._root}: {error.strerror}, so a wrong clock could delete "
+                f"records. Free some space or repair the disk. If the clock is right, delete {self._path} "
+                "instead"
+            ) from error
 
     def check(self) -> None:
         now_ms = self._clock.wall_ms()
