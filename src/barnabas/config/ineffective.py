@@ -45,13 +45,21 @@ _PROVIDER_REFERENCE: Final = r"\$\{[\w.-]+:[\w./:-]+\}"
 _PLAIN_PASSWORD: Final = r"""\buser_[^\s=]*\s*=\s*("(?:[^"\\]|\\.)*"|'[^']*'|\S+)"""
 
 
+def _can_protect(key: str, text: str) -> bool:
+    """Whether a setting takes part in a protection, and its value can be compared."""
+    if not is_protecting(key):
+        return False
+    try:
+        lost_protections(static_configs({}), static_configs({key: text}), ANY_TOPIC)
+    except ConfigError:
+        return False
+    return True
+
+
 def _lost_without(added: Mapping[str, str], settings: Settings) -> list[Protection]:
     """Return the protections that the settings would have with these values, and have not."""
     now = settings.static_values
-    try:
-        lost = lost_protections(static_configs(now), static_configs({**now, **added}), ANY_TOPIC)
-    except ConfigError:
-        return []  # no such value can have been meant for this setting
+    lost = lost_protections(static_configs(now), static_configs({**now, **added}), ANY_TOPIC)
     return [protection for protection in lost if protection.guards_access or not settings.is_temporary]
 
 
@@ -63,7 +71,7 @@ def check_mistaken_names(given: Values, settings: Settings) -> None:
         if days := re.fullmatch(r"log\.retention\.days?=\s*([0-9]{1,7})\s*", f"{name}={text}"):
             key, meant = "log.retention.hours", str(24 * int(days[1]))  # no setting counts in days
             advice = f"{key}={meant}"
-        if key and is_protecting(key) and (lost := _lost_without({key: meant}, settings)):
+        if key and _can_protect(key, meant) and (lost := _lost_without({key: meant}, settings)):
             now = settings.static_values
             price = lost_protections(static_configs(now | {key: meant}), static_configs(now), ANY_TOPIC)
             raise SettingsError(
@@ -85,7 +93,7 @@ def check_left_out_files(
         texts = texts_of(from_file(path, read_text))
         if "advertised.listeners" in texts and "advertised.listeners" not in stronger:
             texts.setdefault("listeners", texts["advertised.listeners"])  # as the image derives them
-        added = {key: text for key, text in texts.items() if is_protecting(key) and key not in stronger}
+        added = {key: text for key, text in texts.items() if key not in stronger and _can_protect(key, text)}
         lost = _lost_without(added, settings)
         if lost:  # an unused copy of Kafka's sample file keeps no more than the defaults
             chosen = lost_protections(

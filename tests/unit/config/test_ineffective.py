@@ -95,6 +95,15 @@ def test_a_second_file_that_protects_more_is_refused_until_one_is_chosen(second)
     assert load(mounted, files=[FIRST]).source("listeners").text == FIRST
 
 
+@pytest.mark.parametrize(
+    "line", ["log.retention.hours=${env:HOURS}", "log.retention.hours=168 # a week", "log.cleanup.policy=x"]
+)
+def test_a_malformed_value_in_a_second_file_does_not_hide_its_login(line):
+    with pytest.raises(SettingsError, match="clients would get in without a login"):
+        load({FIRST: "listeners=PLAINTEXT://:9092", SECOND: SASL + line})
+    load({FIRST: "listeners=PLAINTEXT://:9092", SECOND: line})
+
+
 def test_a_second_file_that_would_change_no_protection_is_left_out():
     load(
         {
