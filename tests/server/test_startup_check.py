@@ -78,6 +78,20 @@ def test_it_finds_a_missing_extra_of_tiered_storage(tmp_path):
     assert (code, "the tiered extra" in output) == (1, True)
 
 
+@pytest.mark.parametrize(
+    ("password", "is_refused"),
+    [("{{password}}", True), ("$(PASSWORD)", True), ("${unexpanded}", True), ("${expanded}", False)],
+)
+def test_it_finds_a_placeholder_as_a_password_in_a_jaas_file(tmp_path, monkeypatch, password, is_refused):
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    (file := tmp_path / "jaas").write_text(f'KafkaServer {{ {module} required user_a="{password}"; }};')
+    properties = "-Dunexpanded=${PASSWORD} -Dexpanded=hunter2"
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djava.security.auth.login.config={file} {properties}")
+    plain = "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN"
+    code, output = check(tmp_path / "data", *plain)
+    assert (code, "placeholder that was not expanded" in output) == (int(is_refused), is_refused), output
+
+
 def test_it_finds_a_directory_that_the_user_cannot_write(tmp_path):
     with patch("os.access", return_value=False):
         code, output = check(tmp_path / "new")

@@ -42,6 +42,8 @@ _PLACEHOLDER: Final = r"\$\{[\w.-]+(:[^}]*)?\}|\$\([A-Z_][A-Z0-9_]*\)|\{\{ *[\w.
 
 _PROVIDER_REFERENCE: Final = r"\$\{[\w.-]+:[\w./:-]+\}"
 
+HAS_PLACEHOLDER: Final = "has a placeholder that was not expanded, and anyone could log in with that text"
+
 _PLAIN_PASSWORD: Final = r"""\buser_[^\s=]*\s*=\s*("(?:[^"\\]|\\.)*"|'[^']*'|\S+)"""
 
 
@@ -107,6 +109,11 @@ def check_left_out_files(
             )
 
 
+def is_placeholder(secret: str) -> bool:
+    """Whether a secret, which may be in quotes, is a text that something should have replaced."""
+    return bool(re.fullmatch(_PLACEHOLDER, secret.strip("\"'; ")) or re.search(_PROVIDER_REFERENCE, secret))
+
+
 def check_placeholders(settings: Settings) -> None:
     """Raise SettingsError if a placeholder would let in whoever has seen or guessed it.
 
@@ -121,12 +128,9 @@ def check_placeholders(settings: Settings) -> None:
         elif name == "delegation.token.secret.key":
             secrets.append((f"{source.text}: {name}", text))
     for where, secret in secrets:
-        if re.fullmatch(_PLACEHOLDER, secret.strip("\"'; ")) or re.search(_PROVIDER_REFERENCE, secret):
+        if is_placeholder(secret):
             remedy = "" if where == PASSWORDS else "declare its provider in config.providers, or "
-            raise SettingsError(
-                f"{where} has a placeholder that was not expanded, and anyone could log in with that text; "
-                f"{remedy}write the secret itself"
-            )
+            raise SettingsError(f"{where} {HAS_PLACEHOLDER}; {remedy}write the secret itself")
 
 
 def replace_zookeeper_authorizer(values: Values) -> None:

@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.base.clock import Clock
+from barnabas.config.ineffective import HAS_PLACEHOLDER, is_placeholder
 from barnabas.config.settings import Settings
 from barnabas.handlers.authentication import Mechanism, SaslGate
 from barnabas.metadata.image import MetadataImage
@@ -201,11 +202,10 @@ class SaslListeners:
         if own.mechanism == OAUTHBEARER:
             return partial(OAuthBearerServer, self._validator(own, options), self.clock)
         if own.mechanism == PLAIN:
-            digests = {
-                key.removeprefix("user_"): digest(text)
-                for key, text in options.items()
-                if key.startswith("user_")
-            }
+            passwords = {key: text for key, text in options.items() if key.startswith("user_")}
+            if any(map(is_placeholder, passwords.values())):  # the settings' check does not see a JAAS file
+                raise SecurityConfigError(f"a PLAIN user {HAS_PLACEHOLDER}; write the password itself")
+            digests = {key.removeprefix("user_"): digest(text) for key, text in passwords.items()}
             if not digests:
                 raise SecurityConfigError(
                     f"PLAIN has no users: set listener.name.{own.listener.lower()}.plain.sasl.jaas.config="
