@@ -11,6 +11,7 @@ RECORDED = json.loads(RECORDING.read_text())
 REFUSALS = {
     "placeholder without a value": "no -DNAME=VALUE option",
     "placeholder with an empty value": "no -DNAME=VALUE option",
+    "placeholder in a setting": "has a placeholder that was not expanded",
     "repeated section": "a second section",
     "PKCS12 key store, old cipher": "keytool -importkeystore",
     "PKCS12 from OpenSSL": "marks no certificate as trusted",
