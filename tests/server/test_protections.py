@@ -113,7 +113,8 @@ def test_a_retention_that_moved_to_a_dynamic_config_passes(tmp_path):
     ThreadedBroker(tmp_path).stop()
 
 
-def test_the_acls_of_a_directory_without_the_file_count_as_an_authorizer(tmp_path):
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_the_acls_of_a_directory_without_the_file_count_as_an_authorizer(tmp_path, is_empty):
     acl = m.CreateAclsRequestAclCreation(
         resource_type=2, resource_name="t", resource_pattern_type=3, principal="User:a", host="*",
         operation=3, permission_type=3,
@@ -121,6 +122,8 @@ def test_the_acls_of_a_directory_without_the_file_count_as_an_authorizer(tmp_pat
     with ThreadedBroker(tmp_path, AUTHORIZER, ANONYMOUS) as broker:
         assert not broker.ask(m.CreateAclsRequest(creations=[acl]), 2).results[0].error_code
     (tmp_path / PROTECTIONS_FILE).unlink()
+    if is_empty:
+        (tmp_path / PROTECTIONS_FILE).touch()
     with pytest.raises(StartError, match=r"has ACLs, but .* --drop-protection authorizer$"):
         ThreadedBroker(tmp_path, "authorizer.class.name=")
     ThreadedBroker(tmp_path, f"{DROP}authorizer").stop()

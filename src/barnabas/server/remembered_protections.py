@@ -158,6 +158,8 @@ class RememberedProtections:
             except OSError as error:
                 failure = f"{root}/{PROTECTIONS_FILE}: {error.strerror}"
                 continue
+            if not content:
+                continue  # 0.15.0 wrote such files, but a truncated one looks the same, so the data must tell
             if last := decode_run(content, self._now) or self._own_with_one_wrong_byte(content):
                 stored[root] = last
             else:
