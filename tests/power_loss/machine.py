@@ -29,7 +29,6 @@ from barnabas.server.broker import Broker
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.region import FileSlice
-from barnabas.system.sync_threads import SyncThreads
 from harness.sim.clock import ManualClock
 from harness.sim.disk import MemoryDisk
 from tests.support.connections import SocketlessConnection
@@ -85,9 +84,6 @@ class SimulatedLoop:
         self._at_turn_end.append(callback)
 
     call_promptly = call_at_turn_end
-
-    def watch_socket(self, *_: object) -> None:
-        """Do nothing: see `SteppedSyncThreads`."""
 
     def defer(self, callback: Callable[[], object]) -> bool:
         """Treat all requests before the next iteration as having arrived together."""
@@ -177,23 +173,6 @@ class SimulatedThreads:
                 self._queue.clear()
 
 
-class SteppedSyncThreads(SyncThreads):
-    """The C extension's real threads, whose results arrive at a step. Only a real disk gives them work."""
-
-    def __init__(self, machine: SimulatedMachine, watch: Any, threads_max: int) -> None:
-        super().__init__(watch, threads_max)
-        machine.threads.append(self)
-
-    def __len__(self) -> int:
-        return len(self._running)
-
-    def step(self) -> None:
-        for job in self._running:
-            job.poll(waits=True)
-        self._wakeup.set()  # the last thread may not have got that far
-        self._collect()
-
-
 class SimulatedConnection(SocketlessConnection):
     """A client connection that passes each response to its request's callback.
 
@@ -258,7 +237,6 @@ def simulated_parts(machine: SimulatedMachine) -> Iterator[None]:
 
     replaced = (
         (broker_module, "Reactor", SimulatedLoop),
-        (broker_module, "SyncThreads", partial(SteppedSyncThreads, machine)),
         (worker_threads, "WorkerPool", pool),
         (log_cleaning, "WorkerPool", pool),
     )

@@ -11,7 +11,7 @@ from barnabas.cli.serve_options import parse_serve_options
 from barnabas.config.definitions import ConfigSource
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
-from barnabas.system import disk, features, file_calls, sync_threads, volume
+from barnabas.system import disk, features, file_calls, volume
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.in_broker import node_program
 from harness.cluster import topic_request
@@ -198,7 +198,7 @@ def test_a_test_broker_syncs_no_file_and_no_directory(tmp_path, monkeypatch):
     synced = []
     for name in ("fsync", "fdatasync"):
         monkeypatch.setattr(os, name, synced.append, raising=False)
-    for module, name in ((file_calls, "_sync_once"), (disk, "sync_volume"), (sync_threads, "IS_AVAILABLE")):
+    for module, name in ((file_calls, "_sync_once"), (disk, "sync_volume")):
         monkeypatch.setattr(module, name, getattr(module, name))  # restored after the test
     node_program.skip_syncs()
     with ThreadedBroker(tmp_path) as running, Wire(running.port) as wire:

@@ -1,31 +1,8 @@
-"""Lets a test delay or fail the system calls that sync, also on the C extension's threads."""
+"""Lets a test delay or fail the system calls that sync."""
 
-import ctypes
-import errno
 import os
-import traceback
 
 import pytest
-
-from barnabas.system import sync_threads
-
-
-@ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, use_errno=True)
-def _through_os(fd):
-    try:
-        os.fdatasync(fd)
-    except OSError as error:
-        ctypes.set_errno(error.errno)
-        return -1
-    except BaseException:
-        traceback.print_exc()
-        ctypes.set_errno(errno.EIO)
-        return -1
-    return 0
-
-
-def send_native_syncs_through_os(monkeypatch):
-    monkeypatch.setattr(sync_threads, "SYNC_ADDRESS", ctypes.cast(_through_os, ctypes.c_void_p).value)
 
 
 @pytest.fixture
@@ -40,7 +17,6 @@ def before_sync(monkeypatch):
             real(fd)
 
         monkeypatch.setattr(os, name, sync)
-    send_native_syncs_through_os(monkeypatch)
     return hooks
 
 

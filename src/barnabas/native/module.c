@@ -36,11 +36,6 @@ static PyMethodDef functions[] = {
     {"replay_commit", replay_commit, METH_VARARGS, "See handlers/fast_commits.py."},
 #ifdef __linux__
     {"send_spans", send_spans, METH_VARARGS, "See net/bulk_send.py."},
-    {"open_sync_pool", open_sync_pool, METH_VARARGS, "See system/sync_threads.py."},
-    {"start_syncs", start_syncs, METH_VARARGS, "See system/sync_threads.py."},
-    {"poll_syncs", poll_syncs, METH_VARARGS, "See system/sync_threads.py."},
-    {"running_syncs", running_syncs, METH_O, "See system/sync_threads.py."},
-    {"close_sync_pool", close_sync_pool, METH_O, "See system/sync_threads.py."},
     {"read_nowait", read_nowait, METH_VARARGS, "See system/features.py."},
 #endif
     {NULL, NULL, 0, NULL},

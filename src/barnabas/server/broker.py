@@ -78,7 +78,6 @@ from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.features import PLATFORM_WARNING
 from barnabas.system.imports import retry_lazy_imports
-from barnabas.system.sync_threads import SyncThreads
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 
@@ -370,7 +369,6 @@ class Broker:
         except BaseException:
             role.close()
             self._threads.close()
-            self._logs.registry.group_commit.close_threads()
             self._security.close()
             self._logs.release()
             raise
@@ -464,7 +462,6 @@ class Broker:
         commits = self._logs.registry.group_commit
         commits.on_released = self._replicas.log_released
         commits.timing = self._clock, self._wheel
-        commits.sync_threads = SyncThreads(self._reactor.watch_socket, settings.integer("log.flush.threads"))
         self._replicas.appends.note_writer = commits.note_writer
         self._logs.registry.retention_high_watermark = self._replicas.partitions.high_watermark
         self._replicas.partitions.on_opened = self._moves.report_directories
@@ -779,7 +776,6 @@ class Broker:
         if self._tiering is not None:
             self._tiering.close()
         self._threads.close()
-        self._logs.registry.group_commit.close_threads()
         self._cleaning.close()
         if self._cold_reads is not None:
             self._cold_reads.close()

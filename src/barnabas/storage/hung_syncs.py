@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.system.running_syncs import Sync, running_syncs
+from barnabas.system.running_syncs import RunningSync, running_syncs
 
 _log = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ class HungSyncs:
 
     def __init__(self, directories: Sequence[LogDirectory]) -> None:
         self._directories = directories
-        self._ages_ms: dict[Sync, int] = {}
+        self._ages_ms: dict[RunningSync, int] = {}
 
     def check(self) -> None:
         before = self._ages_ms
@@ -44,7 +44,7 @@ class HungSyncs:
             elif was_hung and directory.hung_sync is None:
                 _log.info("the sync that hung in log directory %s has ended", directory.path)
 
-    def _oldest_hung(self, directory: LogDirectory) -> tuple[Sync, int] | None:
+    def _oldest_hung(self, directory: LogDirectory) -> tuple[RunningSync, int] | None:
         hung = [
             (sync, age_ms)
             for sync, age_ms in self._ages_ms.items()

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.disk import Disk
-from barnabas.system.running_syncs import Sync
+from barnabas.system.running_syncs import RunningSync
 
 FailureListener = Callable[["LogDirectory", OSError], None]
 
@@ -59,7 +59,7 @@ class LogDirectory:
         self.ignores_case = False
         self.is_full = self.is_exhausted = False
         self.log_count = 0
-        self.hung_sync: tuple[Sync, int] | None = None
+        self.hung_sync: tuple[RunningSync, int] | None = None
         self.on_missing_file: Callable[[str], ApiError | None] = lambda _: None
         self._on_failure = on_failure
         self.identity: tuple[int, int] | None = None

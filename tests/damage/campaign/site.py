@@ -113,7 +113,6 @@ class Site(ClusterSimulator):
             patches.enter_context(mock.patch.object(OsFile, "sync_volume", _succeed))
             patches.enter_context(mock.patch.object(Broker, "_listen_locally", _succeed))
             patches.enter_context(mock.patch.object(Loop, "hold_connections", _succeed, create=True))
-            patches.enter_context(mock.patch("barnabas.system.sync_threads.IS_AVAILABLE", False))
             for name in {"fsync", "fdatasync"}.intersection(dir(os)):
                 patches.enter_context(mock.patch.object(os, name, _succeed))
             patches.callback(lambda: [disk.crash(self.random) for disk in self.disks.values()])

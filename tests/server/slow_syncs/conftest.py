@@ -5,7 +5,6 @@ import os
 import pytest
 
 from tests.server.slow_syncs.stage import Stage
-from tests.support.sync_hooks import send_native_syncs_through_os
 
 
 @pytest.fixture(params=["fast_path", "python_path"])
@@ -16,6 +15,5 @@ def stage(request, tmp_path, monkeypatch):
     for name in ("fsync", "fdatasync"):
         if hasattr(os, name):
             monkeypatch.setattr(os, name, made.disk.gated(getattr(os, name)))
-    send_native_syncs_through_os(monkeypatch)
     yield made
     made.close()

@@ -11,8 +11,7 @@ that take turns, and each would wait for the other's syncs. A lone producer is w
 limit of requests in flight, because the acknowledgement then releases a request that it has held back.
 
 A directory has its own share of the threads, so that a slow disk delays no other. A round begins only when
-its threads are free, so the threads have no queue of their own. The usual round syncs one open file of each
-log, and runs on the C extension's threads (`system/sync_threads.py`).
+its threads are free, so the threads have no queue of their own.
 """
 
 from __future__ import annotations
@@ -34,7 +33,6 @@ if TYPE_CHECKING:
     from barnabas.storage.flush.work import FlushWork
     from barnabas.storage.log import Log
     from barnabas.storage.log_directory import LogDirectory
-    from barnabas.system.sync_threads import SyncJob, SyncThreads
     from barnabas.system.worker import RunBlocking
     from barnabas.timing.timer_wheel import Timer, TimerWheel
 
@@ -75,7 +73,6 @@ class _Round:
         left: the syncs that nobody has begun.
         writers: the connections that wait for it; once it has ended, those that its logs still wait for.
         threads: those that have not finished.
-        job: set if the C extension runs it.
         error: the first of any thread, which counts for all the logs.
     """
 
@@ -83,7 +80,6 @@ class _Round:
         "began_us",
         "directory",
         "error",
-        "job",
         "left",
         "plan",
         "threads",
@@ -102,29 +98,8 @@ class _Round:
         self.timer: Timer
         self.works = works
         self.threads = plan.threads
-        self.job: SyncJob | None = None
         self.error: OSError | None = None
         self.left = deque(works.values())
-
-    def try_start(self, threads: SyncThreads, report: Callable[[SyncJob], None]) -> bool:
-        """Hand all its syncs to the C extension, unless one is unusual or another flush has its turn."""
-        descriptors, turns, directory = [], [], self.directory
-        try:
-            for work in self.left:
-                descriptor = work.only_descriptor()
-                if descriptor is None or not work.turn.lock.acquire(False):
-                    return False
-                descriptors.append(descriptor)
-                turns.append(work.turn)
-            if directory.identity is not None:
-                self.job = threads.start(
-                    directory.path, directory.identity, descriptors, self.threads, report
-                )
-        finally:
-            for turn in turns:
-                turn.job = self.job or turn.job
-                turn.lock.release()
-        return self.job is not None
 
     def run(self) -> None:
         """Do the work of one worker thread."""
@@ -151,7 +126,6 @@ class GroupCommit:
     Attributes:
         on_released: called when more of a log may be read and acknowledged.
         timing: the event loop's clock and timers. Without them, no log waits for appends.
-        sync_threads: without them, `run_blocking` runs every round.
     """
 
     __slots__ = (
@@ -167,13 +141,11 @@ class GroupCommit:
         "_round_is_scheduled",
         "_rounds",
         "_run_blocking",
-        "_running",
         "_syncing",
         "_syncs",
         "_threads",
         "_times",
         "on_released",
-        "sync_threads",
         "timing",
     )
 
@@ -187,7 +159,6 @@ class GroupCommit:
     ) -> None:
         self._threads = threads
         self._queues: dict[LogDirectory, SyncQueue] = {}
-        self._running: set[_Round] = set()
         self._logs = logs
         self._run_blocking = run_blocking
         self._call_at_turn_end = call_at_turn_end
@@ -196,7 +167,6 @@ class GroupCommit:
         self._fresh: dict[Log, None] = {}  # their queue does not know yet that they are due, or for whom
         self._gathering: dict[Log, _Round] = {}
         self.timing: tuple[Clock, TimerWheel] | None = None
-        self.sync_threads: SyncThreads | None = None
         self._syncing: dict[Log, FlushWork] = {}
         self._round_is_scheduled = False
         self._is_stopping = False
@@ -267,20 +237,6 @@ class GroupCommit:
         for directory, queue in list(self._queues.items()):
             while queue and (plan := queue.next_round()):
                 self._begin_round(directory, plan)
-            if queue:
-                self._watch_rounds(directory)
-
-    def _watch_rounds(self, directory: LogDirectory) -> None:
-        """Get each thread back when it is free, so that one slow sync does not idle the rest of its round."""
-        for running in self._running:
-            job = running.job
-            if (
-                self.sync_threads is not None
-                and job
-                and not job.is_watched
-                and running.directory is directory
-            ):
-                self.sync_threads.watch_job(job, running.threads)
 
     def _begin_round(self, directory: LogDirectory, plan: Plan) -> None:
         works = {}
@@ -305,26 +261,8 @@ class GroupCommit:
         self._syncing |= begun.works
         if self.timing is not None:
             begun.began_us = self.timing[0].monotonic_us()
-        self._running.add(begun)
-        threads = self.sync_threads
-        if threads is None or not begun.try_start(threads, partial(self._job_reported, begun)):
-            for _ in range(begun.threads):
-                self._run_blocking(begun.run, partial(self._threads_ended, begun, 1))
-
-    def _job_reported(self, running: _Round, job: SyncJob) -> None:
-        directory = running.directory
-        if job.error is not None:
-            directory.sync_failure = job.error
-        error = directory.sync_failure
-        if job.times_us is not None:
-            for work, took_us in zip(running.works.values(), job.times_us, strict=True):
-                work.took_us, work.turn.job = took_us, None
-            error = error or (None if job.is_in_place else directory.absence())
-            self._threads_ended(running, running.threads, error)
-        elif error is not None:  # the other syncs may hang
-            directory.failed(error, "flushing a log")
-        elif 0 < job.threads < running.threads:
-            self._threads_ended(running, running.threads - job.threads, None)
+        for _ in range(begun.threads):
+            self._run_blocking(begun.run, partial(self._thread_ended, begun))
 
     def _begin(self, due: Log) -> FlushWork | None:
         if not self._is_online(due):
@@ -335,13 +273,12 @@ class GroupCommit:
             _log.debug("syncing %s: %s", due.name, error)
             return None
 
-    def _threads_ended(self, ended: _Round, count: int, error: OSError | None) -> None:
+    def _thread_ended(self, ended: _Round, error: OSError | None) -> None:
         queue = self._queues[ended.directory]
-        queue.free(ended.plan, count)
-        ended.threads -= count
+        queue.free(ended.plan, 1)
+        ended.threads -= 1
         ended.error = ended.error or error
         if not ended.threads:
-            self._running.remove(ended)
             queue.note_sync_time(sum([work.took_us for work in ended.works.values()]) // len(ended.works))
             for synced, work in ended.works.items():
                 if self._syncing.pop(synced, None):  # unless abandoned
@@ -412,14 +349,6 @@ class GroupCommit:
                 except ApiError as error:
                     _log.debug("syncing %s: %s", held.name, error)
         self._due.clear()
-
-    def close_threads(self) -> None:
-        """After the event loop has ended, wait for `sync_threads`, and note the failures that it missed."""
-        if self.sync_threads is not None:
-            self.sync_threads.close()
-        for running in self._running:
-            if running.job is not None and running.job.error is not None:
-                running.directory.sync_failure = running.job.error
 
     def abandon(self) -> None:
         """Release the files of unfinished syncs, after the worker threads have exited."""

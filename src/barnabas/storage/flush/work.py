@@ -13,8 +13,7 @@ from collections.abc import Callable, Iterable
 
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_metadata import LogOffsetMetadata
-from barnabas.system.descriptors import SHORTAGES, Descriptor
-from barnabas.system.disk import open_descriptor
+from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.region import LeasedFile
 from barnabas.system.sync_turn import SyncTurn
 
@@ -40,6 +39,7 @@ class FlushWork:
         "_files",
         "_now_us",
         "_paths",
+        "_turn",
         "cuts_before",
         "directory",
         "log_end",
@@ -47,7 +47,6 @@ class FlushWork:
         "names_before",
         "sealed",
         "took_us",
-        "turn",
         "up_to_offset",
     )
 
@@ -61,7 +60,7 @@ class FlushWork:
         cuts_before: int,
         names_before: int,
     ) -> None:
-        self.turn = turn
+        self._turn = turn
         self._now_us = now_us
         self._files: list[LeasedFile] = []
         self._paths: list[str] = []
@@ -79,12 +78,6 @@ class FlushWork:
     def sync_count(self) -> int:
         return len(self._files) + len(self._paths) + len(self._directories)
 
-    def only_descriptor(self) -> Descriptor | None:
-        """Return the descriptor if all that it syncs is one open file of the real disk, as is usual."""
-        if len(self._files) != 1 or self._paths or self._directories:
-            return None
-        return open_descriptor(self._files[0].file)
-
     def add_file(self, leased: LeasedFile) -> None:
         """Add an open file to sync, and keep it open: opening the next segment could close it."""
         leased.acquire()
@@ -101,10 +94,7 @@ class FlushWork:
     def run(self) -> None:
         """Run the fsyncs, on any thread. On OSError data may be lost: the caller must fail the directory."""
         directory = self.directory
-        with self.turn as earlier_error:
-            if earlier_error is not None:
-                directory.sync_failure = earlier_error
-                raise earlier_error
+        with self._turn:
             began_us = self._now_us()
             try:
                 self._sync_all()

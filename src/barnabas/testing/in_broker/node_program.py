@@ -23,7 +23,7 @@ from barnabas.protocol import messages
 from barnabas.server import hidden_settings
 from barnabas.server.broker import StartError
 from barnabas.server.controller_node import ControllerServer
-from barnabas.system import disk, file_calls, sync_threads
+from barnabas.system import disk, file_calls
 from barnabas.testing.in_broker.injection import FaultBroker, ShiftedClock
 from barnabas.testing.node_settings import HOST, INTERNAL_LISTENER, INTERNAL_USER
 
@@ -84,7 +84,6 @@ def _settings_of(order: Mapping[str, Any]) -> Settings:
 def skip_syncs() -> None:
     """Make every sync of this process a no-op. The data is temporary, and the page cache survives kill -9."""
     vars(file_calls)["_sync_once"] = vars(disk)["sync_volume"] = lambda *_, **__: True
-    sync_threads.IS_AVAILABLE = False
 
 
 def _adopt_surroundings(order: Mapping[str, Any]) -> None:

@@ -1,30 +1,20 @@
-"""The C extension's threads sync the usual round, and a failure there is never a success either."""
+"""A round syncs each of its files once, and a failure in it is never a success."""
 
 import errno
 import os
-import shutil
-import subprocess
 import threading
 from contextlib import ExitStack
-from unittest.mock import Mock
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages
-from barnabas.storage.flush.work import FlushWork
-from barnabas.system import sync_threads
-from barnabas.system.descriptors import Descriptor
-from barnabas.system.disk import OsDisk
 from barnabas.system.running_syncs import running_syncs
 from harness.batches import build_batch
-from harness.broker import BarnabasBroker
 from harness.cluster import eventually
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire, produce_request
 from tests.support.sync_hooks import before_sync, failing_once
-
-pytestmark = pytest.mark.skipif(not sync_threads.IS_AVAILABLE, reason="needs Linux and the C extension")
 
 __all__ = ["before_sync"]
 
@@ -34,7 +24,7 @@ MARKER = ".kafka_cleanshutdown"
 
 
 def in_steady_state(wire, partitions=1):
-    """Create topic t. A partition's first round also syncs its directory, so Python runs that."""
+    """Create topic t. A partition's first round also syncs its directory."""
     wire.make_topic("t", partitions)
     assert produce_to_all(wire, partitions) == [0] * partitions
 
@@ -54,16 +44,12 @@ def produce_to_all(wire, partitions):
     ]
 
 
-def test_a_steady_round_syncs_each_file_once_before_the_response_and_not_in_python(
-    tmp_path, before_sync, monkeypatch
-):
+def test_a_steady_round_syncs_each_file_once_before_the_response(tmp_path, before_sync):
     with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire:
         in_steady_state(wire, 20)
         synced = []
         before_sync.append(lambda status: synced.append((status.st_ino, status.st_size)))
-        with monkeypatch.context() as patches:
-            patches.setattr(FlushWork, "run", None)
-            assert produce_to_all(wire, 20) == [0] * 20
+        assert produce_to_all(wire, 20) == [0] * 20
         segments = [(path.stat().st_ino, path.stat().st_size) for path in tmp_path.glob("t-*/*.log")]
         assert sorted(one for one in synced if one in segments) == sorted(segments)
     assert broker.clean
@@ -86,7 +72,7 @@ def test_a_failure_is_reported_while_another_sync_of_the_round_hangs(tmp_path, b
         before_sync.append(lambda status: os.path.samestat(status, hung.stat()) and may_end.wait(30))
         try:
             assert produce_to_all(wire, 2) == [ErrorCode.KAFKA_STORAGE_ERROR] * 2
-            eventually(lambda: [sync.path for sync in running_syncs()] == [str(tmp_path)], "the hung sync")
+            eventually(lambda: [sync.path for sync in running_syncs()] == [str(hung)], "the hung sync")
         finally:
             may_end.set()
     assert not broker.clean
@@ -155,56 +141,6 @@ def test_a_large_round_leaves_connections_their_share_of_the_descriptors(tmp_pat
             other = stack.enter_context(Wire(broker.port))
             other.send(messages.ApiVersionsRequest(), 0)
             assert other.is_readable(5)
-
-
-@pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
-@pytest.mark.parametrize(
-    ("name", "expected"), [("ENOMEM", 0), ("EPERM", 0), ("EIO", ErrorCode.KAFKA_STORAGE_ERROR)]
-)
-def test_writes_that_cannot_start_early_fail_a_round_only_if_the_disk_failed(
-    tmp_path, monkeypatch, name, expected
-):
-    source = f"#include <errno.h>\nint sync_file_range(void) {{ errno = {name}; return -1; }}"
-    library = tmp_path / "failing.so"
-    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=source.encode(), check=True)
-    monkeypatch.setenv("LD_PRELOAD", str(library))
-    with BarnabasBroker(tmp_path, overrides=dict([SYNCS.split("=")])) as broker, Wire(broker.port) as wire:
-        in_steady_state(wire, 2)
-        assert produce_to_all(wire, 2) == [expected] * 2
-        broker.kill()
-
-
-def test_python_syncs_a_round_if_the_loop_cannot_poll_for_the_threads(tmp_path, monkeypatch):
-    with ThreadedBroker(tmp_path, SYNCS) as broker, Wire(broker.port) as wire:
-        in_steady_state(wire)
-        threads = broker.broker._logs.registry.group_commit.sync_threads
-        with monkeypatch.context() as patches:
-            patches.setattr(threads, "_watch", Mock(side_effect=OSError(errno.ENOSPC, "max_user_watches")))
-            wire.send(request_for_all(1), 9)
-            assert wire.is_readable(5)
-            assert wire.receive().responses[0].partition_responses[0].error_code == 0
-        monkeypatch.setattr(FlushWork, "run", None)
-        assert produce_to_all(wire, 1) == [0]
-        monkeypatch.undo()
-
-
-def test_closing_waits_for_every_queued_sync_and_ends_the_threads(tmp_path, before_sync):
-    threads_before, synced = set(os.listdir("/proc/self/task")), []
-    before_sync.append(synced.append)
-    threads, place = (
-        sync_threads.SyncThreads(lambda *_: None, 3),
-        (str(tmp_path), OsDisk().identity(tmp_path)),
-    )
-    files = [Descriptor(os.open(tmp_path / str(number), os.O_CREAT | os.O_RDWR)) for number in range(10)]
-    jobs = [threads.start(*place, files[: 1 + number % 10], 3, None) for number in range(50)]
-    assert len(set(os.listdir("/proc/self/task")) - threads_before) == 3
-    threads.close()
-    assert [(job.error, len(job.times_us), job.is_in_place) for job in jobs] == [
-        (None, 1 + number % 10, True) for number in range(50)
-    ]
-    assert len(synced) == 5 * 55
-    eventually(lambda: set(os.listdir("/proc/self/task")) <= threads_before, "the end of the threads")
-    assert threads.start(*place, files, 3, None) is None
 
 
 def test_one_slow_sync_does_not_keep_the_other_threads_of_its_round(tmp_path, before_sync):
