@@ -116,7 +116,7 @@ def run(stage, module, command, *arguments):
 
 
 def test_a_dead_broker_that_is_still_in_the_isr_is_not_in_sync():
-    with Stage() as stage:
+    with Stage(broker_session_timeout_ms=30_000, replica_lag_time_max_ms=30_000) as stage:
         stage.create()
         stage.kill(3)
         assert 3 in stage.state.isr

@@ -39,16 +39,20 @@ class Ongoing(NamedTuple):
 
 
 def list_reassignments(cluster: Cluster) -> dict[TopicPartition, Ongoing]:
-    def check(response: Any) -> None:
+    def attempt() -> Any:
+        # Any broker forwards it. The one that Metadata names as the controller may just have failed.
+        response = cluster.request_any(
+            ApiKey.LIST_PARTITION_REASSIGNMENTS, m.ListPartitionReassignmentsRequest()
+        )
         if response.error_code:
             raise BrokerError(response.error_code, "listing reassignments", response.error_message)
+        return response
 
-    request = m.ListPartitionReassignmentsRequest()
     return {
         (topic.name, one.partition_index): Ongoing.of(
             one.replicas, one.adding_replicas, one.removing_replicas
         )
-        for topic in cluster.request_controller(ApiKey.LIST_PARTITION_REASSIGNMENTS, request, check).topics
+        for topic in cluster.retry.run(attempt, cluster.close).topics
         for one in topic.partitions
     }
 
