@@ -18,7 +18,6 @@ from prometheus_client.registry import Collector
 from barnabas.net.local_client import ask
 from barnabas.operations.diagnosis.statuses import GroupStatuses
 from barnabas.operations.web.metrics.broker import families
-from barnabas.operations.web.metrics.cluster import cluster_families
 from barnabas.operations.web.recent import RecentTimes, flushes_as_requests
 
 RESPONSE_TIMEOUT_S = 5.0
@@ -77,12 +76,11 @@ class Scraper:
             flushes = self._recent_flushes.update(
                 statistics["now_us"], flushes_as_requests(statistics["flushes"]["times"])
             )
-            facts = None
             if statistics["replication"]:
                 facts = ask(self._broker_socket, "cluster_facts", timeout_s=RESPONSE_TIMEOUT_S)
+                statistics["cluster_facts"] = facts
             with self._before_checks():
-                own = [*self._process.collect(), *families(statistics, times, recent, flushes)]
-                return [*own, *(cluster_families(facts) if facts else ())]
+                return [*self._process.collect(), *families(statistics, times, recent, flushes)]
 
     @contextmanager
     def _before_checks(self) -> Iterator[None]:

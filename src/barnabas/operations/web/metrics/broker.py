@@ -8,7 +8,7 @@ from prometheus_client.metrics_core import Metric
 
 from barnabas.base.durations import bucket_end_us
 from barnabas.operations.web.metrics.cleaner import CLEANER_ROWS, cleaner_families
-from barnabas.operations.web.metrics.cluster import CLUSTER_ROWS
+from barnabas.operations.web.metrics.cluster import CLUSTER_ROWS, cluster_families
 from barnabas.operations.web.metrics.definition import Catalogue, MetricInfo, beans
 from barnabas.operations.web.metrics.groups import GROUP_ROWS, group_families, lag_time_families
 from barnabas.operations.web.metrics.partitions import PARTITION_ROWS, partition_families
@@ -207,6 +207,7 @@ def families(
     )
     yield from _requests(statistics["requests"], times, recent)
     yield from partition_families(statistics)
+    yield from cluster_families(statistics.get("cluster_facts"))
     yield from replication_families(statistics)
     yield _paths(statistics.get("request_paths", {}))
     yield single("barnabas_produce_requests_postponed", statistics.get("postponed_produces", 0))

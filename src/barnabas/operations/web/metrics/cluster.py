@@ -26,8 +26,11 @@ CLUSTER_ROWS: Final = (
 _METRICS: Final = Catalogue.of(CLUSTER_ROWS)
 
 
-def cluster_families(found: Mapping[str, Any]) -> Iterator[Metric]:
-    """Return the metrics for a result of the admin socket command `cluster_facts`."""
+def cluster_families(found: Mapping[str, Any] | None) -> Iterator[Metric]:
+    """Return the metrics for a result of the socket command `cluster_facts`; empty ones without it."""
+    if found is None:
+        yield from map(_METRICS.family, _METRICS)
+        return
     health = judge(_facts(found))
     kinds = {one.kind for one in health.reasons}
     yield _METRICS.single("barnabas_cluster_health", list(Verdict).index(health.verdict))
