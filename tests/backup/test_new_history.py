@@ -40,7 +40,7 @@ SETTINGS = load_settings(
         "group.initial.rebalance.delay.ms=0",
         "log.cleaner.enable=false",
         "log.retention.ms=-1",
-        "offsets.retention.minutes=10080",
+        "offsets.retention.minutes=10079",  # below the default, so offsets within their logs expire too
     ]
 )
 

@@ -16,7 +16,10 @@ from tests.support.aging import HOUR_MS, MINUTE_MS, YEAR_MS, AgingBroker, Member
 
 @pytest.fixture
 def broker(tmp_path):
-    with AgingBroker(tmp_path, "transaction.remove.expired.transaction.cleanup.interval.ms=600000") as broker:
+    often = "transaction.remove.expired.transaction.cleanup.interval.ms=600000"
+    with AgingBroker(
+        tmp_path, often, "offsets.retention.minutes=10079"
+    ) as broker:  # so that all offsets expire
         broker.create("orders")
         yield broker
 

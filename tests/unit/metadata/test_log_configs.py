@@ -16,7 +16,7 @@ def test_topics_with_equal_overrides_share_one_log_config_object(brokers: Broker
     assert configs.of({}) is configs.of({})
     one = configs.of({"retention.ms": "5", "flush.ms": "7"})
     assert one is configs.of({"flush.ms": "7", "retention.ms": "5"})
-    assert one == topic_log_config({"retention.ms": "5", "flush.ms": "7"}, brokers)
+    assert one == topic_log_config({"retention.ms": "5", "flush.ms": "7"}, brokers, counts_writes=True)
 
 
 @pytest.mark.parametrize("layer", ["broker", "cluster"])
