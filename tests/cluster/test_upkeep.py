@@ -299,7 +299,9 @@ def test_a_move_that_cannot_be_cancelled_keeps_its_throttle(grown):
     with pytest.raises(BrokerError):
         run(grown, "balance", "--cancel", "--execute", client=denying(ApiKey.ALTER_PARTITION_REASSIGNMENTS))
     grown.run_for(200)
-    assert len(throttles(grown)) == 4
+    assert partitions(grown)[0].adding_replicas
+    assert len(grown.image.config(ConfigResourceType.TOPIC, TOPIC)) == 2
+    assert sum(name.endswith(".rate") for name in throttles(grown)) == 2
 
 
 def test_balance_keeps_a_rate_that_was_set_without_any_list(grown):
