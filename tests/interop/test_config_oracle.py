@@ -49,7 +49,9 @@ VALUES = [
     "a,a",
     "a,",
 ]
+QUEUE = "errors.deadletterqueue.topic.name"
 SPECIAL = {
+    QUEUE: ["dlq.jobs", " dlq.a "],
     "share.auto.offset.reset": [
         "EARLIEST",
         "none",
@@ -75,6 +77,8 @@ DIFFERENT = {
     # Kafka starts from the default, and so turns a topic that inherits `compact` into one that deletes.
     ("TOPIC", "cleanup.policy", APPEND, "delete"),
     ("TOPIC", "cleanup.policy", SUBTRACT, "a"),
+    # Kafka accepts a dead letter queue that it never writes to. Each of these lacks the prefix.
+    *(("GROUP", QUEUE, SET, value) for value in VALUES if value.strip() and not value.startswith("__")),
 }
 TABLES = {
     ConfigResourceType.GROUP: GROUP,
