@@ -166,3 +166,29 @@ def test_a_login_in_the_argument_overrides_one_that_cannot_be_used(tmp_path):
         properties = {"bearer.auth.credentials.source": "CUSTOM"}
         result, logins = run(server, tmp_path, properties, "--schema-registry", url)
     assert (result.exit_code, logins) == (0, {BASIC})
+
+
+def test_the_files_registry_is_that_of_every_command(tmp_path):
+    (tmp_path / "s.avsc").write_text('"int"')
+    with KafkaBroker(schema_registry=True, topics=["t"]) as kafka:
+        path = write_properties(tmp_path / "client", {"schema.registry.url": kafka.schema_registry_url})
+
+        def command(line, text=None):
+            line += f" --command-config {path} -b {kafka.bootstrap_servers}"
+            result = CliRunner().invoke(root, line, input=text, catch_exceptions=False)
+            assert result.exit_code == 0, result.output
+            return result.stdout
+
+        assert "with id 1" in command(f"schemas register t-value {tmp_path}/s.avsc")
+        command("produce t", "21\n")
+        command("resend t 0 0 --value 4")
+        command("resend t 0 0 --value raw --raw")
+        command("produce t --schema-registry ''", "21\n")
+        values = [record.value for record in kafka.records("t")]
+    assert values == [b"\0\0\0\0\x01\x2a", b"\0\0\0\0\x01\x08", b"raw", b"21"]
+
+
+def test_the_help_does_not_show_the_password_in_the_files_url(tmp_path):
+    path = write_properties(tmp_path / "client", {"schema.registry.url": "http://ann:hush@127.0.0.1:1"})
+    result = CliRunner().invoke(root, f"schemas list --command-config {path} --help")
+    assert (result.exit_code, "hush" in result.output) == (0, False)

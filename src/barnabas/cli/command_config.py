@@ -12,6 +12,7 @@ from barnabas.security.client_config import JAVA_TOKEN_CLASSES, ClientSecurity, 
 from barnabas.security.errors import SecurityConfigError
 
 _REGISTRY_PREFIX = "schema.registry."
+_REGISTRY_URL_KEY = "schema.registry.url"
 _BROKER_KEYS = ("bootstrap.servers", "metadata.broker.list")
 _KEY_PREFIXES = (
     "security.", "ssl.", "sasl.", "client.", "config.providers", "enable.ssl.", "enable.sasl.", "https.ca.",
@@ -34,6 +35,7 @@ def command_config_option[Command: Callable[..., Any]](command: Command) -> Comm
         metavar="FILE",
         envvar="BARNABAS_COMMAND_CONFIG",
         expose_value=False,
+        is_eager=True,  # the file has the defaults of other options
         callback=read_command_config,
         help="Client properties for TLS and SASL.",
     )(command)
@@ -50,19 +52,31 @@ def registry_properties() -> dict[str, str]:
 
     Their references to config providers are resolved only now, so that other commands do not depend on them.
     """
+    context = click.get_current_context(silent=True)
+    texts: Mapping[str, str] = context.meta.get(_TEXTS, {}) if context else {}
+    return {
+        key.removeprefix(_REGISTRY_PREFIX): _resolved(texts, key)
+        for key in sorted(texts)  # a key with the prefix comes later, and wins
+        if re.fullmatch(_REGISTRY_KEY, key)
+    }
+
+
+def _resolved(texts: Mapping[str, str], key: str) -> str:
     from barnabas.config.providers import resolve
     from barnabas.config.sources import SettingsError, read_text_file
 
-    context = click.get_current_context(silent=True)
-    texts: Mapping[str, str] = context.meta.get(_TEXTS, {}) if context else {}
     try:
-        return {
-            key.removeprefix(_REGISTRY_PREFIX): resolve(texts[key], texts, os.environ, read_text_file).strip()
-            for key in sorted(texts)  # a key with the prefix comes later, and wins
-            if re.fullmatch(_REGISTRY_KEY, key)
-        }
+        return resolve(texts[key], texts, os.environ, read_text_file).strip()
     except SettingsError as error:
         raise click.BadParameter(str(error), param_hint="--command-config") from None
+
+
+def _option_defaults(texts: Mapping[str, str]) -> dict[str, Callable[[], str]]:
+    """Return the file's addresses as a `default_map`. As functions, they are not shown by --help."""
+    defaults = {}
+    if texts.get(_REGISTRY_URL_KEY, "").strip():
+        defaults["schema_registry"] = lambda: _resolved(texts, _REGISTRY_URL_KEY)
+    return defaults
 
 
 def login_hosts() -> list[str]:
@@ -139,6 +153,7 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
     if client_id := get("client.id"):
         options["client_id"] = client_id
     context.meta[__name__], context.meta[_TEXTS] = options, texts_of(values)
+    context.default_map = _option_defaults(context.meta[_TEXTS])
     unused = {
         key.removesuffix(f" of {path}")
         for key in values.keys() - used

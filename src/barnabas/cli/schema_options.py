@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Literal
 import click
 
 from barnabas.base.text import NotTextError, decode_text
-from barnabas.cli.command_config import client_options, login_hosts, registry_properties
 from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord
 from barnabas.cli.root import CommandFailed
@@ -37,14 +36,17 @@ registry_option = click.option(
     envvar=REGISTRY_VARIABLE,
     callback=lambda _context, _parameter, url: url or None,
     help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry, or else with "
-    f"{REGISTRY_VARIABLE}. Its login comes from --command-config.",
+    f"{REGISTRY_VARIABLE}, or else with schema.registry.url of --command-config, which also has its login.",
 )
 
 
 def is_registry_implied() -> bool:
-    """Whether the registry comes from the environment, and so gives way to options that exclude it."""
+    """Whether the registry comes from the environment or from --command-config.
+
+    Such a registry gives way to options that exclude it.
+    """
     source = click.get_current_context().get_parameter_source("schema_registry")
-    return source is click.core.ParameterSource.ENVIRONMENT
+    return source in (click.core.ParameterSource.ENVIRONMENT, click.core.ParameterSource.DEFAULT_MAP)
 
 
 _proto_option = click.option(
@@ -131,23 +133,12 @@ def _require_packages(option: str) -> None:
         raise CommandFailed(f"{option} needs {missing}")
 
 
-def registry_client(url: str, timeout_s: float, *, parses: bool = True) -> RegistryClient:
-    """Return a client. Only one that `parses` schemas needs the `registry` extra."""
-    from barnabas.operations.registry.client import RegistryClient
-    from barnabas.operations.registry.login import registry_login, registry_url
+def registry_client(url: str, timeout_s: float) -> RegistryClient:
+    """Return a client that can parse schemas, which needs the `registry` extra."""
+    from barnabas.cli.registry_connection import connect_registry
 
-    if parses:
-        _require_packages("--schema-registry")
-    try:
-        parts = registry_url(url)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--schema-registry") from None
-    security, brokers = client_options().get("security"), login_hosts()
-    try:
-        login = registry_login(parts, registry_properties(), security and security.credentials, brokers)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--command-config") from None
-    return RegistryClient(url, min(timeout_s, 3600), login)
+    _require_packages("--schema-registry")
+    return connect_registry(url, timeout_s)
 
 
 class PartDecoder:

@@ -15,8 +15,9 @@ from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_INCOMPATIBLE
 from barnabas.cli.options import BootstrapServers, Duration, ParamType, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_notice, print_table, print_warning
+from barnabas.cli.registry_connection import connect_registry
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import REGISTRY_VARIABLE, read_schema_file, registry_client
+from barnabas.cli.schema_options import REGISTRY_VARIABLE, read_schema_file
 from barnabas.operations.registry.difference import difference, extra_lines, shown_text
 from barnabas.operations.registry.errors import RegistryError
 from barnabas.operations.registry.model import LEVELS, Reference, Schema
@@ -45,9 +46,9 @@ def _with_registry(function: Command) -> Command:
 
     @functools.wraps(function)
     def call(*, schema_registry: str, timeout: float, **arguments: Any) -> None:
-        del arguments["bootstrap_server"]  # `registry_client` reads it from the context
+        del arguments["bootstrap_server"]  # `connect_registry` reads it from the context
         try:
-            function(Subjects(registry_client(schema_registry, timeout, parses=False)), **arguments)
+            function(Subjects(connect_registry(schema_registry, timeout)), **arguments)
         except RegistryError as error:
             raise CommandFailed(str(error)) from None
 
@@ -57,7 +58,8 @@ def _with_registry(function: Command) -> Command:
     )  # fmt: skip
     url_option = click.option(
         "--schema-registry", metavar="URL", default="http://localhost:8081", show_default=True,
-        envvar=REGISTRY_VARIABLE, help=f"The registry, or else {REGISTRY_VARIABLE}.",
+        envvar=REGISTRY_VARIABLE,
+        help=f"The registry, or else {REGISTRY_VARIABLE}, or else schema.registry.url of --command-config.",
     )  # fmt: skip
     broker_option = click.option(
         "--bootstrap-server", "-b", type=BootstrapServers(), default="localhost:9092", show_default=True,
