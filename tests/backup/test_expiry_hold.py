@@ -108,7 +108,8 @@ def test_a_file_with_any_other_content_holds_for_one_day(world, content):
     world.disks[1].open(f"{ROOT}/{HOLD_FILE}").write_at(0, [content])
     wait_while_stopped(world, 120_000)
     assert kept(world) == [True] * 3
-    wait_while_stopped(world, DAY_MS)
+    wait_while_stopped(world, DAY_MS // 2)  # a whole day of downtime would begin a hold of its own
+    wait_while_stopped(world, DAY_MS // 2)
     assert world.services(1).timeline.hold is None
 
 
@@ -280,7 +281,7 @@ def test_restoring_an_old_backup_leaves_the_remote_tier_so_that_it_can_be_undone
     remote = files(tmp_path, "store/**/*.log")
     report = json.loads(run("restore", tmp_path / "backup", broker.data_dir, "-q", "-o", "json")[1])
     with (
-        tiered_broker(tmp_path, None, {"log.retention.ms": str(7 * DAY_MS)}) as broker,
+        tiered_broker(tmp_path, None, {"log.retention.ms": "1"}) as broker,
         TieredWire(broker.port) as wire,
     ):
         wait_until(
