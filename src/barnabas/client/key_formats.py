@@ -17,7 +17,7 @@ from barnabas.client.shown_text import is_binary
 _TIME_BYTES: Final = 8
 _EPOCH: Final = datetime(1970, 1, 1)
 _LAST_DATE_MS: Final = 253_402_300_799_999
-_INTEGER_NAMES: Final = {2: "short", 4: "int", 8: "long"}
+_NAMES_BY_SIZE: Final = {2: "short", 4: "int", 8: "long", 16: "uuid-bytes"}
 _LIKELY_MS_MIN: Final = 946_684_800_000
 """The start of 2000. A smaller number may be part of a composite key, or a time in a test."""
 
@@ -113,6 +113,14 @@ class KeyFormat(NamedTuple):
             size = self.number.size + len(key) - len(inner)
             raise ValueError(f"the format {self.name} takes {size} bytes, but a key has {len(key)}")
 
+    def fits(self, data: bytes) -> bool:
+        """Whether this format decodes a stored key or value."""
+        try:
+            inner = self.inner(data)
+        except ValueError:
+            return False
+        return self.number is None or self.number.fits(inner)
+
     def encode(self, text: bytes) -> bytes:
         """Return the stored key for a displayed one, or raise ValueError."""
         inner, window = self.window.split_text(text) if self.window else (text, b"")
@@ -167,7 +175,7 @@ def likely_formats(
     """Guess how to decode a "key" or "value" better than the format `chosen`.
 
     Args:
-        decodes: given if the part already has a decoder. Only windows are then suggested.
+        decodes: given if the part already has a decoder. Only what that leaves undecoded then gets a format.
     """
     if part == "key" and data and (window := _likely_window(data)):
         current = KEY_FORMATS[chosen]
@@ -178,12 +186,32 @@ def likely_formats(
                 return []
         known = {chosen, _SCHEMA.name} if decodes else {chosen}
         return [one for one in _windowed_guesses(data, window, decodes) if one.name not in known]
-    if decodes or chosen != "text":
+    if not data or chosen != "text":
         return []
-    names = likely_encodings(data)
-    if part == "key" and data and not names and len(data) in _BY_SIZE and not _is_text(data):
+    guesses = _unwindowed_guesses(part, data)
+    if decodes is None:
+        return guesses
+    numbers = [guess for guess in guesses if guess != _SCHEMA]
+    return [] if numbers and decodes(data) else numbers
+
+
+def _key_encodings(key: bytes) -> list[str]:
+    """Return `likely_encodings` for a key. That may be a UUID, but hardly a double with all its digits."""
+    names = likely_encodings(key)
+    if "double" in names:
+        return names[-1:]
+    is_uuid = len(key) == 16 and 1 <= key[6] >> 4 <= 8 and key[8] >> 6 == 2  # its version and variant
+    return [*names, "uuid-bytes"] if names and is_uuid else names
+
+
+def _unwindowed_guesses(part: str, data: bytes) -> list[Guess]:
+    names = _key_encodings(data) if part == "key" else likely_encodings(data)
+    if part == "key" and not names and len(data) in _BY_SIZE and not _is_text(data):
         return [_BY_SIZE[len(data)]]
-    return [_SCHEMA if name == _SCHEMA.name else Guess(name, "look like numbers") for name in names]
+    special = {_SCHEMA.name: _SCHEMA, "uuid-bytes": _BY_SIZE[16]}
+    if "double" in names:
+        special["long"] = Guess("long", "might also be large whole numbers", True)
+    return [special.get(name) or Guess(name, "look like numbers") for name in names]
 
 
 def _likely_window(key: bytes) -> WindowFormat | None:
@@ -203,9 +231,9 @@ def _windowed_guesses(key: bytes, window: WindowFormat, decodes: Decodes | None)
         plain = Guess(window.name, "end in a number that might be a window of Kafka Streams", True)
     if decodes and decodes(inner):
         return [plain]
-    names = likely_encodings(inner)
-    if not names and is_binary(inner) and len(inner) in _INTEGER_NAMES:
-        names = [_INTEGER_NAMES[len(inner)]]
+    names = _key_encodings(inner)
+    if not names and is_binary(inner) and len(inner) in _NAMES_BY_SIZE:
+        names = [_NAMES_BY_SIZE[len(inner)]]
     numbers = [KeyFormat(window, NUMBER_FORMATS[name]).name for name in names if name != _SCHEMA.name]
     if _SCHEMA.name in names:
         return [plain, _SCHEMA, *(Guess(name, "might be numbers with a window", True) for name in numbers)]

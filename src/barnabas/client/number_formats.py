@@ -17,6 +17,9 @@ _FLOAT_DIGITS_MAX: Final = 9
 _DOUBLE_STARTS: Final = b"\x3f\x40\x41\xbf\xc0\xc1"
 """The first bytes of the doubles whose magnitude is from about 0.00003 to 8 billion."""
 
+_ROUND_DIGITS_MAX: Final = 12
+"""The bytes of a large long read as a double with so few digits about once in 10,000 times."""
+
 
 class NumberFormat(NamedTuple):
     """A fixed-size encoding. `to_text` takes `size` bytes; both functions may raise ValueError."""
@@ -55,7 +58,9 @@ def likely_encodings(data: bytes | None) -> list[str]:
     if not data:
         return []
     if len(data) == 8 and data[0] in _DOUBLE_STARTS and is_binary(data):
-        return ["double"]
+        (number,) = struct.unpack(">d", data)
+        is_round = float(f"{number:.{_ROUND_DIGITS_MAX}g}") == number
+        return ["double"] if is_round else ["double", "long"]
     if data[0] not in (0, 0xFF):
         return []
     # Schema ids are small, so one is not taken for the start of a large long, such as a time.

@@ -10,6 +10,7 @@ from barnabas.client.key_formats import KEY_FORMATS, likely_formats
 
 NOON_MS = 1_767_268_800_000
 WINDOW, SESSION = struct.pack(">q", NOON_MS), struct.pack(">qq", NOON_MS + 1, NOON_MS)
+LARGE, UUID = struct.pack(">q", 4_600_000_000_000_000_000), bytes.fromhex("f47ac10b58cc4372a5670e02b2c3d479")
 
 
 @pytest.mark.parametrize(
@@ -71,6 +72,12 @@ def test_any_bytes_or_text_are_refused_or_survive_a_round_trip(name):
         (struct.pack(">i", -3), ["int"]),
         (struct.pack(">d", 1.5), ["double"]),
         (b"ABCDEFGH", []),
+        (LARGE, ["long"]),
+        (LARGE + WINDOW, ["time-window:long"]),
+        (UUID + WINDOW, ["time-window:uuid-bytes"]),
+        (UUID + SESSION, ["session-window:uuid-bytes"]),
+        (b"\0" + UUID[1:], ["schema", "uuid-bytes"]),
+        (b"sixteen letters!" + WINDOW, ["time-window"]),
         (struct.pack(">d", 1.5) + WINDOW, ["time-window:double"]),
         (b"\x12\x34\x80\x78" + WINDOW, ["time-window:int"]),
         (b"\0\0\0\0\1\6ann", ["schema"]),
@@ -105,3 +112,13 @@ def test_a_window_with_a_small_time_is_doubtful(key, is_doubtful):
 def test_a_number_is_suggested_only_if_no_schema_decodes_the_key(chosen, decoded, likely):
     guesses = likely_formats("key", b"\0\0\0\0\1\4al" + WINDOW, chosen, lambda data: data == decoded)
     assert [guess.name for guess in guesses] == likely
+
+
+@pytest.mark.parametrize(("is_decoded", "likely"), [(True, []), (False, ["long"])])
+def test_a_long_that_begins_like_a_schema_id_is_suggested_unless_that_decodes_it(is_decoded, likely):
+    guesses = likely_formats("key", b"\0\0\0\0\1\4al", "text", lambda _: is_decoded)
+    assert [guess.name for guess in guesses] == likely
+
+
+def test_a_value_that_may_be_a_quotient_or_a_large_long_gets_both_formats():
+    assert [guess.name for guess in likely_formats("value", struct.pack(">d", 1 / 3))] == ["double", "long"]

@@ -211,7 +211,7 @@ class RecordDecoder(_Schemas):
         """Return the encodings that a "key" or "value" seems to have, and that this does not decode."""
         if not data or not self._is_on:
             return []
-        chosen = self.key_format.name if name == "key" else "text"
+        chosen = (self.key_format if name == "key" else KeyFormat(number=self._formats[name])).name
         likely = likely_formats(name, data, chosen)
         if likely and (name in self._chosen or self._has_schema(data)):
             return likely_formats(name, data, chosen, partial(self._decodes, name))
