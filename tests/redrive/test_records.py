@@ -224,8 +224,8 @@ def test_a_resent_letter_lands_in_its_partition_and_counts_as_sent(kafka, topic)
     assert run(kafka, f"resend {dlq} 0 2 --to {origin}").exit_code == 0
     assert "sent before" in run(kafka, f"resend {dlq} 0 0 --to-origin --dry-run").stderr
     assert f"Sent to {origin}" in get(f"/record?topic={dlq}")[1]
-    assert "Not sent" in get(f"/record?topic={dlq}&offset=1")[1]  # the correction has other bytes
-    assert redrive(kafka, f"{dlq} --dry-run")["sent"] == {origin: 1}
+    assert "by another letter" in get(f"/record?topic={dlq}&offset=1")[1]  # the twin of the corrected one
+    assert redrive(kafka, f"{dlq} --dry-run")["sent"] == {}
     assert contents(kafka.records(origin)) == [(4, b"k", b"good", OWN), (4, b"k", b"bad", OWN + reports[2])]
     write(kafka, dlq, [(None, None, text_headers(origin, 0, 99, SHARE))])
     assert run(kafka, f"resend {dlq} 0 3 --to {origin}").exit_code == 0

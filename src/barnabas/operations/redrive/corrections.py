@@ -1,8 +1,8 @@
 """Finds the dead letters that a user has replaced, by resending an edited copy to the same topic.
 
 A correction's mark names its letter by its place and by a hash of its content. The place alone would name
-another letter once the topic was copied or recreated, and the hash alone would also name the letter's twins.
-Either of those would then never be sent.
+another letter once the topic was copied or recreated, and the hash alone would also name the equal letters of
+other records. Either of those would then never be sent. A letter's twins are replaced with it.
 """
 
 import hashlib
@@ -14,7 +14,14 @@ from typing import Final, NamedTuple
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.selection import Selection, read_offsets
-from barnabas.operations.redrive.dead_letters import REPLACES_HEADER
+from barnabas.operations.redrive.dead_letters import (
+    NO_OWN_HEADERS,
+    REPLACES_HEADER,
+    Letter,
+    OwnHeaders,
+    parse_letter,
+)
+from barnabas.operations.redrive.twins import digest, identity
 
 _PAUSE_OFFSETS: Final = 20_000
 _MARK: Final = re.compile(rb"([A-Za-z0-9._-]+):(\d{1,10}):(\d{1,19}):([0-9a-f]+)")
@@ -43,8 +50,8 @@ def _mark_for(record: ConsumedRecord) -> _Mark:
     for name, content in record.headers:
         parts += name.encode("utf-8", "surrogateescape"), content
     sizes = json.dumps([record.timestamp_ms, *(None if part is None else len(part) for part in parts)])
-    digest = hashlib.sha256(b"".join([sizes.encode(), *filter(None, parts)])).hexdigest()[:32]
-    return _Mark(record.topic, record.partition, record.offset, digest)
+    hashed = hashlib.sha256(b"".join([sizes.encode(), *filter(None, parts)])).hexdigest()[:32]
+    return _Mark(record.topic, record.partition, record.offset, hashed)
 
 
 def first_version(record: ConsumedRecord) -> bytes:
@@ -52,10 +59,19 @@ def first_version(record: ConsumedRecord) -> bytes:
     return ":".join(map(str, _own_mark(record) or _mark_for(record))).encode()
 
 
+def first_position(record: ConsumedRecord) -> tuple[str, int, int]:
+    """Return where a letter was first written. A correction has its letter's turn, and not its own."""
+    return (_own_mark(record) or record)[:3]
+
+
 class Corrections:
     """The corrections in one dead letter topic. Of several corrections of a letter, the last one counts."""
 
-    def __init__(self) -> None:
+    def __init__(self, own: OwnHeaders = NO_OWN_HEADERS) -> None:
+        self._own = own
+        self._corrected_ms: dict[bytes, int] = {}  # by identity
+        self._failed_values: dict[_Mark, bytes] = {}
+        self._contents: set[bytes] = set()
         self._last: dict[_Mark, tuple[int, int, int]] = {}
         self._moved: set[str] = set()  # the hashes of corrected letters that are not where their marks say
 
@@ -84,7 +100,36 @@ class Corrections:
                 places.setdefault(mark.partition, {}).setdefault(mark.offset, set()).add(mark.content)
         for partition, contents in places.items():
             for record in read_offsets(cluster, topic, partition, sorted(contents), read_committed=True):
-                self._moved |= contents[record.offset] - {_mark_for(record).content}
+                mark = _mark_for(record)
+                self._moved |= contents[record.offset] - {mark.content}
+                if mark in self._last:
+                    self._note_corrected(mark, record)
+
+    def _note_corrected(self, mark: _Mark, record: ConsumedRecord) -> None:
+        letter = parse_letter(record, self._own)
+        if found := identity(record, letter):
+            self._corrected_ms[found] = record.timestamp_ms
+        else:
+            self._contents.add(digest(letter.topic, letter.key, letter.value))
+        if not letter.lacks_value:
+            self._failed_values[mark] = digest(letter.value)
+
+    def failed_value(self, record: ConsumedRecord) -> bytes | None:
+        """Return the `digest` of the value that a correction replaces, if that is known."""
+        mark = _own_mark(record) if self._failed_values else None
+        return self._failed_values.get(mark) if mark else None
+
+    def corrected_twin_ms(self, record: ConsumedRecord, letter: Letter) -> int | None:
+        """Return the timestamp of a letter's corrected twin, if the topic still has one."""
+        if not self._corrected_ms or _own_mark(record):
+            return None
+        return self._corrected_ms.get(identity(record, letter))
+
+    def resembles_corrected(self, letter: Letter) -> bool:
+        """Whether a letter has the key and value of a corrected one that does not say which record failed."""
+        if not self._contents or letter.edited:
+            return False
+        return digest(letter.topic, letter.key, letter.value) in self._contents
 
     def is_replaced(self, record: ConsumedRecord) -> bool:
         if not self._last:

@@ -20,6 +20,10 @@ REPLACES_HEADER: Final = "barnabas.redrive.replaces"
 _MARKS: Final = (EDITED_HEADER, REPLACES_HEADER)
 _PARTS: Final = frozenset({"key", "value", "headers"})
 _TOPIC_NAME: Final = re.compile(rb"[A-Za-z0-9._-]{1,249}")
+_PARTITION_TEXT: Final = re.compile(rb'\s*("?)([0-9]{1,10})\1\s*')
+_PARTITIONS_MAX: Final = 1 << 20
+"""No topic has more. Four bytes of text would otherwise read as a number."""
+
 _CAUSED_BY: Final = b"\nCaused by: "
 _SPRING_GROUP: Final = "kafka_dlt-original-consumer-group"
 
@@ -167,6 +171,8 @@ class Letter(NamedTuple):
         edited: the parts that a user has changed; see EDITED_HEADER.
         product_topic: the origin by the headers of a known product, whatever `OwnHeaders` say.
         all_headers: the letter's, with what its writer added.
+        is_own: no known product wrote it, so its key and value are the record's, even if they are null.
+        partition_header: the own header that `partition` was read from, also if that failed; or "".
     """
 
     topic: str
@@ -186,6 +192,13 @@ class Letter(NamedTuple):
     edited: frozenset[str] = frozenset()
     product_topic: str = ""
     all_headers: Headers = ()
+    is_own: bool = False
+    partition_header: str = ""
+
+    @property
+    def lacks_value(self) -> bool:
+        """Whether its null value may stand for one that its writer left out, and not for a tombstone."""
+        return self.value is None and not self.is_own and "value" not in self.edited
 
     def topic_by(self, header: str) -> str:
         """Return the origin for a redrive with this topic header, which may be "" for none."""
@@ -218,6 +231,20 @@ def topic_name(data: bytes | None) -> str:
     return data.decode() if data and _TOPIC_NAME.fullmatch(data) else ""
 
 
+def partition_number(data: bytes) -> int | None:
+    """Read decimal text, a JSON string of that, or an integer of 4 or 8 bytes in either byte order.
+
+    Of the two byte orders, the smaller number is taken. That is right for every partition below 65,536.
+    """
+    if found := _PARTITION_TEXT.fullmatch(data):
+        number = int(found[2])
+    elif len(data) in (4, 8):
+        number = min(int.from_bytes(data, "big"), int.from_bytes(data, "little"))
+    else:
+        return None
+    return number if number < _PARTITIONS_MAX else None
+
+
 def parse_letter(record: ConsumedRecord, own: OwnHeaders = NO_OWN_HEADERS) -> Letter:
     """Return a record as a dead letter. Without known headers, it has no origin and is unchanged."""
     letter = _parse_product(record)
@@ -226,9 +253,10 @@ def parse_letter(record: ConsumedRecord, own: OwnHeaders = NO_OWN_HEADERS) -> Le
     partition, offset, timestamp_ms = letter.partition, letter.offset, letter.timestamp_ms
     if (topic := letter.topic_by(own.topic)) != letter.topic:
         partition = offset = timestamp_ms = None
+        letter = letter._replace(is_own=not letter.lacks_headers)
     if (data := dict(record.headers).get(own.partition)) is not None and own.partition:
-        is_text = data.isdigit()  # no partition's number is so large that its bytes are digits
-        if (named := _number(data, 4, is_binary=not is_text)) != partition:
+        letter = letter._replace(partition_header=own.partition)
+        if (named := partition_number(data)) != partition:
             partition, offset = named, None
     headers = tuple([one for one in letter.headers if not one[0] or one[0] not in own])
     return letter._replace(
@@ -241,7 +269,9 @@ def _parse_product(record: ConsumedRecord) -> Letter:
     found = [_FORMATS[name] for name, _ in headers if name in _FORMATS]
     if not found:
         unmarked = tuple(one for one in headers if one[0] not in _MARKS)
-        return Letter("", None, None, key, value, unmarked, edited=_edited(headers), all_headers=headers)
+        return Letter(
+            "", None, None, key, value, unmarked, edited=_edited(headers), all_headers=headers, is_own=True
+        )
     kind = found[-1]
     added = [(at, *one) for at, one in enumerate(headers) if one[0].startswith(kind.added)]
     added = added[::-1] if kind.is_prepended else added  # the newest last

@@ -6,18 +6,17 @@ the `Item` that `decide` returns.
 """
 
 import json
-import marshal
 import re
 from base64 import b64encode
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.operations.redrive.dead_letters import Letter
 from barnabas.operations.redrive.progress import Filter, route_of
 from barnabas.operations.redrive.resend import Copy
+from barnabas.operations.redrive.twins import digest, identity
 
 LETTER_HEADER: Final = "barnabas.redrive.letter"
 """Names the letter that a record was sent from, as TOPIC:PARTITION:OFFSET."""
@@ -32,9 +31,12 @@ AHEAD_MS_MAX: Final = 86_400_000
 FACTS: Final = {
     "same_record": "Left out because another letter sends the same bytes for the same record",
     "replaced": "Left out because a correction in the dead letter topic replaces it",
-    "superseded": "Left out because the compacted origin has since changed or deleted the key",
-    "overwrites": "Replacing a newer value or reviving a deleted key in the compacted origin",
-    "unchecked": "Not checked for a newer value, which needs Read and DescribeConfigs on the origin",
+    "superseded": "Left out because the compacted destination has since changed or deleted the key",
+    "overwrites": "Replacing a newer value or reviving a deleted key in the compacted destination",
+    "unchecked": "Not checked for a newer value, which needs Read and DescribeConfigs on the destination",
+    "tombstone": "Sent as a tombstone, because the letter has a null value",
+    "resembles_corrected": "Sent unchanged, although a letter with the same key and value was corrected",
+    "unplaced": "Placed by its key, because it lacks the partition header or its partition does not exist",
     "edited": "Edited after it failed; the edit is used",
     "differs": "Different from the record in the origin; the letter's version is used",
     "restored": "Different from the record in the origin; the origin's version is used",
@@ -70,12 +72,14 @@ class Evidence:
         at_offset: the committed record at the offset that it names, which may be another record.
         is_denied: the user may not read its origin.
         ahead_ms_max: how far ahead of the broker's clock its origin accepts a timestamp.
-        newer_values: the `digest` of each value that its key has got since, in a compacted origin.
+        newer_values: the `digest` of each value that its key has got since, in a compacted destination.
+        failed_value: the `digest` of the value that it corrects.
         is_unsure: the progress does not say whether it was sent.
         has_arrived: it is unsure, and its copy was found in the destination.
         facts: keys of FACTS about the evidence itself.
         is_origin_recreated: the progress shows that its origin was recreated after it was written.
         is_replaced: its topic has a correction of it.
+        corrected_twin_ms, sent_twin_ms: the timestamp of a twin that was corrected, or is recorded as sent.
     """
 
     record: ConsumedRecord
@@ -85,11 +89,14 @@ class Evidence:
     is_denied: bool = False
     ahead_ms_max: int = AHEAD_MS_MAX
     newer_values: Collection[bytes] = ()
+    failed_value: bytes | None = None
     is_unsure: bool = False
     has_arrived: bool = False
     facts: list[str] = field(default_factory=list)
     is_origin_recreated: bool = False
     is_replaced: bool = False
+    corrected_twin_ms: int | None = None
+    sent_twin_ms: int | None = None
 
 
 @dataclass(slots=True)
@@ -134,6 +141,8 @@ class Item:
             return "used as it is, because no timestamp confirms the record at its offset"
         if "contradicted" in self.facts:
             return "used as it is, because the record at its offset has another key, time or value"
+        if "resembles_corrected" in self.facts:
+            return "used as it is, because nothing proves that the corrected letter is about the same record"
         return ""
 
     def stamped(self) -> Copy:
@@ -150,11 +159,6 @@ class Item:
 
 def stamp(place: tuple[object, ...]) -> bytes:
     return ":".join(map(str, place)).encode()
-
-
-def digest(*parts: object) -> bytes:
-    """Hash plain values. Later versions of marshal's format depend on which objects are shared."""
-    return blake2b(marshal.dumps(parts, 2), digest_size=16).digest()  # type: ignore[arg-type]
 
 
 def fingerprint(place: tuple[object, ...], copy: Copy | ConsumedRecord) -> bytes:
@@ -177,28 +181,49 @@ def decide(evidence: Evidence, choices: Choices, sent: Mapping[bytes, int | None
     if evidence.obstacle or evidence.has_arrived:
         item.problem, item.has_arrived = evidence.obstacle, evidence.has_arrived
         return item
-    if evidence.is_replaced:
+    if evidence.is_replaced or _is_twin(evidence, evidence.corrected_twin_ms):
         item.facts.append("replaced")
         return item
+    if _is_twin(evidence, evidence.sent_twin_ms):
+        item.facts.append("same_record")
+        return item
     item.facts += evidence.facts
+    if letter.is_own and letter.value is None and not letter.edited:
+        item.facts.append("tombstone")
     _choose_bytes(item, evidence, choices.prefer)
     if item.problem:
         return item
-    item.fingerprint = fingerprint(letter[:3], item.copy)
+    if letter.is_own:
+        item.fingerprint = identity(evidence.record, letter)
+    else:
+        item.fingerprint = fingerprint(letter[:3], item.copy)
     # After a topic was recreated, the same offset and bytes with another timestamp are another record.
     if item.fingerprint in sent and len({sent[item.fingerprint], letter.timestamp_ms} - {None}) <= 1:
         item.facts = ["same_record"]
     elif evidence.newer_values:
-        harmless = {digest(item.copy.value), digest((item.original or item.copy).value)}
+        harmless = {
+            digest(item.copy.value),
+            digest((item.original or item.copy).value),
+            evidence.failed_value,
+        }
         if not harmless.issuperset(evidence.newer_values):
             item.facts.append("overwrites" if choices.superseded else "superseded")
     return item
 
 
+def _is_twin(evidence: Evidence, twin_ms: int | None) -> bool:
+    """Letters without a value are equal for any record, so the record must fit both letters."""
+    if twin_ms is None:
+        return False
+    if not evidence.letter.lacks_value:
+        return True
+    found = None if mismatch(evidence) else evidence.at_offset
+    return found is not None and found.timestamp_ms <= twin_ms
+
+
 def _choose_bytes(item: Item, evidence: Evidence, prefer: str) -> None:
-    """Set the copy. A null value deletes a compacted key, so only the origin or an edit may supply one."""
-    letter, original = item.letter, evidence.at_offset
-    lacks_value = letter.value is None and "value" not in letter.edited
+    """Set the copy. A null value deletes a compacted key, so the origin must confirm a product's."""
+    letter, original, lacks_value = item.letter, evidence.at_offset, item.letter.lacks_value
     if letter.edited:
         item.facts.append("edited")
     if (reason := mismatch(evidence)) or original is None:

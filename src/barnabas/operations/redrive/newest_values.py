@@ -2,8 +2,12 @@
 
 In the record's own partition, offsets give the order. Timestamps give it in other partitions, where a key
 moves when partitions are added, and wherever the record's offset cannot be trusted.
+
+A copy that a redrive wrote has the time of that redrive. Where a letter's offset says nothing, a copy is
+therefore ordered by the record and the letter that it was sent from.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -11,7 +15,8 @@ from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.selection import Selection, read_offsets
-from barnabas.operations.redrive.decision import digest
+from barnabas.operations.redrive.decision import LETTER_HEADER, RECORD_HEADER
+from barnabas.operations.redrive.twins import digest
 
 _KEYS_MAX: Final = 500_000
 """Origins with more keys are scanned again for each chunk."""
@@ -20,8 +25,42 @@ _UNDECIDED: Final = b""
 """The digest of a value that depends on an open transaction, which equals no other."""
 
 
+_STAMP: Final = re.compile(rb"([A-Za-z0-9._-]+):(\d{1,10}):(\d{1,19})")
+
+Position = tuple[str, int, int]
+"""A topic, partition and offset."""
+
+
+class Lineage(NamedTuple):
+    """The record that failed and its letter, as far as they are known."""
+
+    record: Position | None = None
+    letter: Position | None = None
+
+    def follows(self, other: Lineage) -> bool | None:
+        """Whether this value is newer than `other`; None if no partition has both."""
+        for own, others in zip(self, other, strict=True):
+            if own and others and own[:2] == others[:2]:
+                return own[2] > others[2]
+        return None
+
+
+def _lineage_of(copy: ConsumedRecord) -> Lineage | None:
+    headers = dict(copy.headers)
+    if LETTER_HEADER not in headers:
+        return None
+    stamps = (_STAMP.fullmatch(headers.get(name) or b"") for name in (RECORD_HEADER, LETTER_HEADER))
+    return Lineage(*((one[1].decode(), int(one[2]), int(one[3])) if one else None for one in stamps))
+
+
 class Version(NamedTuple):
-    """Where and when a key had the value that failed. `is_found`: the record is still at that offset."""
+    """Where and when a key had the value that failed.
+
+    Attributes:
+        topic: the destination. The partition and offset are None unless the record was there.
+        is_found: the record is still at that offset.
+        lineage: given if the destination is not the letter's origin.
+    """
 
     topic: str
     key: bytes | None
@@ -29,6 +68,7 @@ class Version(NamedTuple):
     offset: int | None
     timestamp_ms: int | None
     is_found: bool
+    lineage: Lineage | None = None
 
 
 class _Newest(NamedTuple):
@@ -36,8 +76,12 @@ class _Newest(NamedTuple):
     offset: int
     timestamp_ms: int
     value: bytes
+    lineage: Lineage | None
 
     def may_follow(self, version: Version) -> bool:
+        follows = self.lineage.follows(version.lineage) if self.lineage and version.lineage else None
+        if follows is not None:
+            return follows
         if self.partition == version.partition and version.offset is not None:
             if self.offset > version.offset:
                 return True
@@ -89,7 +133,9 @@ class NewestValues:
         if previous is None or previous.offset < record.offset:
             if not is_stable and (previous is None or previous.value != value):
                 value = _UNDECIDED
-            known[record.partition] = _Newest(record.partition, record.offset, record.timestamp_ms, value)
+            known[record.partition] = _Newest(
+                record.partition, record.offset, record.timestamp_ms, value, _lineage_of(record)
+            )
             self._newest[key] = tuple(known.values())
 
     def after(self, version: Version) -> set[bytes]:

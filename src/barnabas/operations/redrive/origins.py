@@ -1,4 +1,4 @@
-"""Collects what the origins of dead letters hold: the records at their offsets, and newer values."""
+"""Collects the records at the offsets that dead letters name, and newer values in their destinations."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -10,10 +10,12 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import Selection, read_offsets
+from barnabas.operations.redrive.corrections import first_position
 from barnabas.operations.redrive.dead_letters import Letter
-from barnabas.operations.redrive.decision import AHEAD_MS_MAX, Evidence, digest, mismatch, reported_time_ms
+from barnabas.operations.redrive.decision import AHEAD_MS_MAX, Evidence, mismatch, reported_time_ms
 from barnabas.operations.redrive.destination_ids import NOT_AVAILABLE
-from barnabas.operations.redrive.newest_values import NewestValues, Version
+from barnabas.operations.redrive.newest_values import Lineage, NewestValues, Version
+from barnabas.operations.redrive.twins import digest
 
 PAUSE_RECORDS: Final = 5000
 """A long scan yields this often, so that its caller can stop it."""
@@ -101,19 +103,27 @@ class Origins:
             evidence.ahead_ms_max = min(int(allowed_ms), AHEAD_MS_MAX)
 
     def find_newer_values(self, topic: str, chunk: Sequence[Evidence]) -> Iterator[None]:
-        """After `attach`, add newer values to letters that return to `topic`. Yields after each record."""
+        """After `attach`, add newer values to letters that go to `topic`. Yields after each record."""
         policy = self.config(topic).get("cleanup.policy")
         if policy is not None and "compact" not in policy:
             return
-        keyed = [(evidence, version) for evidence in chunk if (version := _version(evidence)).key is not None]
+        versions = ((evidence, _version(evidence, topic)) for evidence in chunk)
+        keyed = [(evidence, version) for evidence, version in versions if version.key is not None]
         if keyed and policy is not None:
             with self._if_allowed(topic):
                 yield from self._newest.scan(topic, [version for _, version in keyed])
+        earlier: dict[bytes | None, tuple[Lineage, bytes]] = {}  # each key's newest letter in this chunk
         for evidence, version in keyed:
             if policy is None or topic in self.denied:
                 evidence.facts.append("unchecked")
+                continue
+            evidence.newer_values = newer = self._newer_values(version)
+            if version.lineage is None or evidence.is_replaced:
+                continue
+            if version.key in earlier and earlier[version.key][0].follows(version.lineage):
+                newer.add(earlier[version.key][1])
             else:
-                evidence.newer_values = self._newer_values(version)
+                earlier[version.key] = version.lineage, digest(evidence.letter.value)
 
     def _newer_values(self, version: Version) -> set[bytes]:
         found = self._newest.after(version)
@@ -122,12 +132,17 @@ class Origins:
         return found
 
 
-def _version(evidence: Evidence) -> Version:
+def _version(evidence: Evidence, destination: str) -> Version:
     letter, original = evidence.letter, None if mismatch(evidence) else evidence.at_offset
     timestamp_ms = reported_time_ms(evidence) if original is None else original.timestamp_ms
+    key = letter.key if "key" in letter.edited else (original or letter).key
+    if destination != letter.topic:
+        topic, partition, offset = letter[:3]
+        position = None if partition is None or offset is None else (topic, partition, offset)
+        lineage = Lineage(position, first_position(evidence.record))
+        return Version(destination, key, None, None, timestamp_ms, is_found=False, lineage=lineage)
     if "key" in letter.edited:
-        return Version(letter.topic, letter.key, None, None, timestamp_ms, is_found=False)
-    key = (original or letter).key
+        return Version(letter.topic, key, None, None, timestamp_ms, is_found=False)
     return Version(letter.topic, key, letter.partition, letter.offset, timestamp_ms, original is not None)
 
 

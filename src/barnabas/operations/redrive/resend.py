@@ -4,7 +4,6 @@ One batch is in flight at a time. A broker takes or refuses a batch as a whole, 
 split and sent again without duplicates or reordering.
 """
 
-import re
 import time
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -20,14 +19,14 @@ from barnabas.operations.redrive.dead_letters import (
     EDITED_HEADER,
     NO_OWN_HEADERS,
     REPLACES_HEADER,
+    Letter,
     OwnHeaders,
     parse_letter,
-    topic_name,
 )
 from barnabas.operations.redrive.key_placement import AUTO, KeyPlacement
+from barnabas.operations.redrive.own_letters import may_be_named_for_letters, named_topics
 from barnabas.protocol.compression import Codec
 
-_LETTER_TOPIC: Final = re.compile(r"dl[qt]|dead|fail|error|retry|reject|poison|parking", re.IGNORECASE)
 _TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 _REFUSALS: Final = (*_TOO_LARGE, ErrorCode.INVALID_RECORD)
 _NEVER_FULL_BYTES: Final = 1 << 40
@@ -121,10 +120,24 @@ def with_edits_named(
 
 def _may_be_letter(cluster: Cluster, record: ConsumedRecord) -> bool:
     """Whether its topic is named like a dead letter topic, or a header's value is the name of a topic."""
-    if _LETTER_TOPIC.search(record.topic):
-        return True
-    names = {topic_name(content) for _, content in record.headers} - {"", record.topic}
-    return bool(names) and any(topic.name in names for topic in cluster.topics())
+    return may_be_named_for_letters(record.topic) or bool(named_topics(cluster, record))
+
+
+def named_partition(letter: Letter, topic: str) -> int | None:
+    """Return the partition of `topic` that a letter names. An own header names it in any topic."""
+    is_named = topic == letter.topic or letter.partition_header
+    return letter.partition if is_named and "key" not in letter.edited else None
+
+
+def partition_obstacle(cluster: Cluster, letter: Letter, topic: str) -> str:
+    """Return why a letter's own partition header cannot be followed in `topic`, or ""."""
+    if not letter.partition_header or "key" in letter.edited:
+        return ""
+    if letter.partition is None:
+        return f"its header {letter.partition_header} has no partition number"
+    if letter.partition >= len(cluster.topic(topic).partitions):
+        return f"its header {letter.partition_header} names a partition that {topic} does not have"
+    return ""
 
 
 def require_committed(record: ConsumedRecord) -> None:
@@ -155,10 +168,14 @@ def resend(
     copy = with_edits_named(cluster, record, copy, topic, own)
     if partition is None:
         letter = parse_letter(record, own)
-        in_origin = None if "key" in letter.edited else letter.partition
-        known = {letter.topic: in_origin, record.topic: record.partition}
-        is_correction = topic == record.topic and REPLACES_HEADER in dict(copy.headers)
-        preferred = known.get(topic) if copy.key == record.key or is_correction else None
+        preferred = None
+        if topic == record.topic:
+            if copy.key == record.key or REPLACES_HEADER in dict(copy.headers):
+                preferred = record.partition
+        elif copy.key == record.key:
+            if obstacle := partition_obstacle(cluster, letter, topic):
+                raise ClientError(obstacle)
+            preferred = named_partition(letter, topic)
         partition = sender.partition_for(copy.key, preferred, record.partition)
     cluster.leader_of(topic, partition)
     [result] = sender.send(partition, [copy])

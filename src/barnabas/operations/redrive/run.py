@@ -6,6 +6,7 @@ look for in the destination. A preview takes the same steps without writing. The
 beforehand, so letters that fail again cause no loop.
 """
 
+import difflib
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -20,12 +21,13 @@ from barnabas.client.errors import BrokerError, ClientError, error_name
 from barnabas.client.selection import Selection, is_internal, read_offsets, user_topic
 from barnabas.operations.redrive.choices import ChoiceNeededError
 from barnabas.operations.redrive.corrections import Corrections
-from barnabas.operations.redrive.dead_letters import NO_OWN_HEADERS, OwnHeaders, parse_letter
+from barnabas.operations.redrive.dead_letters import NO_OWN_HEADERS, Letter, OwnHeaders, parse_letter
 from barnabas.operations.redrive.decision import FACTS, LETTER_HEADER, Choices, Evidence, Item, decide
 from barnabas.operations.redrive.destination_ids import NOT_AVAILABLE, short_id
 from barnabas.operations.redrive.key_placement import AUTO
 from barnabas.operations.redrive.lost_progress import LostProgress
 from barnabas.operations.redrive.origins import Origins, pauses
+from barnabas.operations.redrive.own_letters import headers_naming, may_be_named_for_letters
 from barnabas.operations.redrive.progress import (
     Filter,
     PartitionProgress,
@@ -34,7 +36,7 @@ from barnabas.operations.redrive.progress import (
     route_of,
     route_parts,
 )
-from barnabas.operations.redrive.resend import Copy, Sender
+from barnabas.operations.redrive.resend import Copy, Sender, named_partition, partition_obstacle
 from barnabas.operations.redrive.sent_copies import SentCopies
 from barnabas.security.resources import Operation
 
@@ -119,7 +121,7 @@ class Redrive:
         maybe_sent: also take the letters that an earlier redrive may have sent, whose progress is lost.
         exception: take only the letters with this root cause.
         prefer: whose version of a record is sent if they differ, the "letter" or the "origin".
-        superseded: also send the letters whose key has changed in a compacted origin, or may have.
+        superseded: also send the letters whose key has changed in a compacted destination, or may have.
         own: the headers with the origin, in letters that a user's service wrote.
         headers: take only the letters that have these, each with its value or with None for any.
 
@@ -149,13 +151,14 @@ class Redrive:
             raise ClientError("letters that were sent before cannot be selected by exception or header")
         chosen = Filter(exception, own.topic, tuple(headers))
         self._choices, self._partitioner = Choices(to, chosen, prefer, superseded), partitioner
-        self._own, self._corrections, self._lost = own, Corrections(), LostProgress(cluster, topic)
+        self._own, self._corrections, self._lost = own, Corrections(own), LostProgress(cluster, topic)
         self._origins, self._copies = Origins(cluster), SentCopies(cluster)
         self._cluster, self._topic, self._spans = cluster, topic, spans
         self._to, self._origin, self._again = to, origin, again
         if to:
             user_topic(cluster, to)
         self._store = ProgressStore(cluster, topic, group or default_group(topic))
+        self._has_seen_partition_header = False
         self._checks_lost = not (again or maybe_sent)
         self._obstacles: dict[str, str] = {}
         self._unreadable: set[str] = set()
@@ -241,6 +244,9 @@ class Redrive:
                 destination, since_ms = self._to or letter.topic, progress.unsure_since_ms
                 if destination in progress.sent.destinations(letter, record.offset):
                     self._copies.expect(record, letter, destination, None)
+                    is_proven = record.offset >= progress.unproven_before.get(destination, 0)
+                    if is_proven and not self._corrections.is_replaced(record):
+                        self._copies.add_recorded(record, letter, destination)
                 elif since_ms and destination in progress.unsure.destinations(letter, record.offset):
                     self._copies.expect(record, letter, destination, since_ms)
                 yield
@@ -269,9 +275,12 @@ class Redrive:
             if destination in sent_to and not self._again:
                 self.tally.sent_before += 1
                 continue
-            evidence = Evidence(record, letter, self._obstacle(destination))
+            obstacle = self._obstacle(destination) or partition_obstacle(self._cluster, letter, destination)
+            evidence = Evidence(record, letter, obstacle)
             evidence.is_unsure = destination in progress.unsure.destinations(letter, record.offset)
-            evidence.is_replaced = self._corrections.is_replaced(record)
+            self._add_corrections(evidence)
+            if not evidence.obstacle and self._is_unplaced(letter, destination):
+                evidence.facts.append("unplaced")
             if sent_to - {destination}:
                 evidence.facts.append("sent_elsewhere")
             evidence.is_origin_recreated = record.offset < progress.recreated_before.get(letter.topic, 0)
@@ -279,6 +288,23 @@ class Redrive:
                 evidence.facts.append("recreated")
             chunk.append(evidence)
         return chunk
+
+    def _add_corrections(self, evidence: Evidence) -> None:
+        corrections, record, letter = self._corrections, evidence.record, evidence.letter
+        evidence.is_replaced = corrections.is_replaced(record)
+        evidence.failed_value = corrections.failed_value(record)
+        if evidence.is_replaced and not self._obstacle(self._to or letter.topic):
+            evidence.obstacle = ""  # the correction may have repaired its partition header
+        evidence.corrected_twin_ms = corrections.corrected_twin_ms(record, letter)
+        if corrections.resembles_corrected(letter):
+            evidence.facts.append("resembles_corrected")
+
+    def _is_unplaced(self, letter: Letter, destination: str) -> bool:
+        """Whether a letter's key must choose its partition, although a header was meant to."""
+        count = len(self._cluster.topic(destination).partitions)
+        if (partition := named_partition(letter, destination)) is not None:
+            return partition >= count
+        return bool(self._own.partition) and count > 1 and "key" not in letter.edited
 
     def _obstacle(self, topic: str) -> str:
         """Return why no letter can be sent to a topic, or ""."""
@@ -323,7 +349,7 @@ class Redrive:
     def _needs_origin(self, evidence: Evidence) -> bool:
         """Whether the origin decides what is sent, instead of only what is warned about."""
         letter = evidence.letter
-        if letter.value is None or letter.lacks_headers:
+        if (letter.value is None and not letter.is_own) or letter.lacks_headers:
             return True
         if self._to not in ("", letter.topic):
             return False
@@ -342,10 +368,12 @@ class Redrive:
             for evidence in letters:
                 evidence.letter = self._copies.with_revision(evidence.letter)
                 evidence.has_arrived = evidence.is_unsure and self._copies.has_arrived(evidence.record)
+                evidence.sent_twin_ms = self._copies.sent_twin_ms(
+                    evidence.record, evidence.letter, destination
+                )
                 if self._copies.is_full:
                     evidence.facts.append("untracked")
-            if returning := [evidence for evidence in letters if evidence.letter.topic == destination]:
-                yield from self._origins.find_newer_values(destination, returning)
+            yield from self._origins.find_newer_values(destination, letters)
 
     def _read_back(self, destination: str, letters: Sequence[Evidence]) -> Iterator[None]:
         times_ms = (self._copies.expected_since_ms(evidence.letter) for evidence in letters)
@@ -372,6 +400,8 @@ class Redrive:
                     "superseded",
                     "--superseded sends the letters anyway",
                 )
+            if "unplaced" in item.facts and item.letter.partition is None:
+                yield from self._require_partition_header(item.letter)
             self._partition_of(item)
             if self._checks_lost and self._precedes(item.record, progress):
                 unrecorded.setdefault(item.destination, []).append(item.record)
@@ -379,6 +409,24 @@ class Redrive:
             yield from self._lost.check(
                 destination, letters, progress.began.time_ms if progress.began else None
             )
+
+    def _require_partition_header(self, lacking: Letter) -> Iterator[None]:
+        """Raise ClientError if no letter in the topic has the partition header. Yields after each record."""
+        cluster, name = self._cluster, self._own.partition
+        if self._has_seen_partition_header:
+            return
+        wanted = name.encode(errors="surrogateescape")
+        for partition, span in Selection().spans(cluster, self._topic, read_committed=True).items():
+            for record in read_offsets(
+                cluster, self._topic, partition, span, read_committed=True, containing=wanted
+            ):
+                if name in dict(record.headers):
+                    self._has_seen_partition_header = True
+                    return
+                yield
+        near = difflib.get_close_matches(name, dict(lacking.all_headers), 1)
+        advice = f"did you mean {near[0]}?" if near else "correct its name, or leave it out"
+        raise ClientError(f"no letter in {self._topic} has the partition header {name}; {advice}")
 
     def _precedes(self, record: ConsumedRecord, progress: PartitionProgress) -> bool:
         """Whether a letter is older than its partition's progress, so that a lost one may have covered it."""
@@ -389,8 +437,7 @@ class Redrive:
     def _partition_of(self, item: Item) -> int:
         if (topic := item.destination) not in self._senders:
             self._senders[topic] = Sender(self._cluster, topic, self._partitioner)
-        is_in_place = topic == item.letter.topic and "key" not in item.letter.edited
-        preferred = item.letter.partition if is_in_place else None
+        preferred = named_partition(item.letter, topic)
         return self._senders[topic].partition_for(item.copy.key, preferred, item.record.partition)
 
     def _send(
@@ -543,14 +590,27 @@ def mark_resent(
     own: OwnHeaders = NO_OWN_HEADERS,
 ) -> str:
     """If `to` is the origin of a letter that was resent, mark that as sent. Return a warning, or ""."""
-    is_bare = copy.value is None and LETTER_HEADER not in dict(copy.headers)  # a report without its record
-    if not is_bare and record.topic != to == parse_letter(record, own).topic:
+    if route := _route_of_resend(record, copy, to, own):
         try:
             written_id = short_id(cluster.topic(to))  # cached since the copy was written
             store = ProgressStore(cluster, record.topic, group or default_group(record.topic))
             if store.destinations.look_up(to) != written_id:
                 raise ClientError(f"{to} was deleted or recreated")
-            store.mark_sent(record, route_of(to, chosen=Filter(topic_header=own.topic)))
+            store.mark_sent(record, route)
         except ClientError as error:
             return f"The letter is not marked as sent, so a redrive sends it again: {error}"
+    return ""
+
+
+def _route_of_resend(record: ConsumedRecord, copy: Copy, to: str, own: OwnHeaders) -> str:
+    """Return the route by which a redrive would repeat a resend, or "" if it is no letter for `to`."""
+    if to == record.topic:
+        return ""
+    if not own.topic:
+        own = headers_naming(record, [to])
+    letter = parse_letter(record, own)
+    if not letter.is_own and copy.value is None and LETTER_HEADER not in dict(copy.headers):
+        return ""  # a report without its record
+    if letter.topic == to or (not letter.topic and may_be_named_for_letters(record.topic)):
+        return route_of(letter.topic, to, Filter(topic_header=own.topic))
     return ""

@@ -11,8 +11,9 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.selection import Selection, read_offsets
 from barnabas.operations.redrive.dead_letters import Letter
-from barnabas.operations.redrive.decision import LETTER_HEADER, Item, digest, fingerprint, stamp
+from barnabas.operations.redrive.decision import LETTER_HEADER, Item, fingerprint, stamp
 from barnabas.operations.redrive.resend import Copy
+from barnabas.operations.redrive.twins import digest, identity
 
 _LETTERS_MAX: Final = 500_000
 _CLOCKS_APART_MS: Final = 3_600_000
@@ -48,6 +49,7 @@ class SentCopies:
         self._arrived: set[bytes] = set()
         self._read_from: dict[tuple[str, int], int] = {}
         self._first_content: dict[bytes, bytes] = {}
+        self._sent_ms: dict[tuple[str, bytes], int] = {}
 
     @property
     def is_full(self) -> bool:
@@ -60,6 +62,15 @@ class SentCopies:
     def _add(self, found: bytes, timestamp_ms: int | None) -> None:
         if found and len(self.fingerprints) < _LETTERS_MAX:
             self.fingerprints[found] = timestamp_ms
+
+    def add_recorded(self, record: ConsumedRecord, letter: Letter, destination: str) -> None:
+        """Remember a letter of which the progress proves that it was sent, as it is or edited."""
+        if len(self._sent_ms) < _LETTERS_MAX and (found := identity(record, letter)):
+            self._sent_ms[destination, found] = record.timestamp_ms
+
+    def sent_twin_ms(self, record: ConsumedRecord, letter: Letter, destination: str) -> int | None:
+        """Return the timestamp of a twin that `add_recorded` was given, or None."""
+        return self._sent_ms.get((destination, identity(record, letter))) if self._sent_ms else None
 
     def expect(self, record: ConsumedRecord, letter: Letter, destination: str, since_ms: int | None) -> None:
         """Note a letter that was sent, or an unsure one, whose copy counts only from `since_ms` on."""

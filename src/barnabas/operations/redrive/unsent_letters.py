@@ -14,6 +14,7 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import Selection, read_offsets
 from barnabas.operations.redrive.dead_letters import parse_letter
+from barnabas.operations.redrive.own_letters import is_named_for_letters, likely_own_headers
 from barnabas.operations.redrive.progress import PartitionProgress, ProgressStore, Ranges, default_group
 
 _SAMPLED_PARTITIONS = 8
@@ -141,12 +142,19 @@ def count_unsent(
 
 
 def _begins_with_letters(cluster: Cluster, topic: str, spans: Mapping[int, range]) -> bool:
+    """Whether a partition's first record is a known product's letter, or seems to be a service's own."""
     for partition, span in islice(spans.items(), _SAMPLED_PARTITIONS):
         try:
             first = next(read_offsets(cluster, topic, partition, span, read_committed=False), None)
         except ClientError:
             return False
-        if first is not None and parse_letter(first).topic:
+        if first is None:
+            continue
+        if (
+            parse_letter(first).topic
+            or is_named_for_letters(topic)
+            or likely_own_headers(cluster, first).topic
+        ):
             return True
     return False
 

@@ -22,11 +22,11 @@ from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.client.record_filter import RecordFilter
 from barnabas.client.record_json import record_to_json
 from barnabas.client.selection import held_back, held_back_text, read_record
-from barnabas.operations.redrive.dead_letters import BINARY_NUMBERS, parse_letter
+from barnabas.operations.redrive.dead_letters import BINARY_NUMBERS, NO_OWN_HEADERS, parse_letter
 from barnabas.operations.web.console.access import TIMEOUT_S
 from barnabas.operations.web.console.download import Download
 from barnabas.operations.web.console.formats import moment
-from barnabas.operations.web.console.letters import letter_status, own_headers
+from barnabas.operations.web.console.letters import headers_of, holds_letters, letter_status, own_headers
 from barnabas.operations.web.console.offsets import bound_kind, offset_of, seek, timestamp_ms
 from barnabas.operations.web.console.record_search import Scan, reads_committed, wanted_records
 from barnabas.operations.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder
@@ -250,7 +250,7 @@ def _step(visit: Visit, found: dict[int, range], wanted: RecordFilter, *, is_tai
     if scans and not has_advanced:
         raise ConnectionLostError("Reading took too long. Choose one partition and an offset.")
     merged = heapq.merge(*matches, key=lambda row: row["timestamp_ms"], reverse=is_tail)
-    shown = [decoder.record(row, PREVIEW_BYTES) for row in islice(merged, PAGE_ROWS)]
+    stored = list(islice(merged, PAGE_ROWS))
     cursor |= {row["partition"]: row["offset"] for row in reversed(list(merged))}
     counts = {
         name: visit.number(name, bits=64) + sum(getattr(scan, name) for scan in scans.values())
@@ -258,11 +258,11 @@ def _step(visit: Visit, found: dict[int, range], wanted: RecordFilter, *, is_tai
     }
     return counts | {
         "counts": counts,
-        "records": shown,
+        "records": [decoder.record(row, PREVIEW_BYTES) for row in stored],
         "cursor": ",".join(f"{number}:{offset}" for number, offset in cursor.items()),
         "skipped": len(spans) - len(chosen),
         "is_cut_short": any(scan.is_cut_short for scan in scans.values()),
-        "encodings": _distinct_encodings(scans.values()),
+        "encodings": [one for one in _distinct_encodings(scans.values()) if _fits_page(*one, stored)],
         "offsets": sum(map(len, found.values())),
         "offsets_left": offsets_left,
     }
@@ -272,6 +272,14 @@ def _distinct_encodings(scans: Iterable[Scan]) -> list[tuple[str, Guess]]:
     """Return one guess for each part and format, although partitions may differ in how sure it is."""
     found = sorted(one for scan in scans for one in scan.encodings)
     return list({(part, guess.name): (part, guess) for part, guess in found}.values())
+
+
+def _fits_page(part: str, guess: Guess, rows: Sequence[Row]) -> bool:
+    """Whether a format decodes at least half of a page's keys or values. A guess rests on a single one."""
+    if guess.name not in KEY_FORMATS:
+        return True
+    whole = [one["data"] for row in rows if (one := row[part]) and one["size"] == len(one["data"])]
+    return 2 * sum(map(KEY_FORMATS[guess.name].fits, whole)) >= len(whole)
 
 
 def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> Generator[bytes]:
@@ -337,7 +345,7 @@ def record(visit: Visit) -> Row | Response:
         name = f"{found.topic}-{found.partition}-{found.offset}.{part}"
         headers = {"Content-Disposition": f'attachment; filename="{name}"'}
         return Response(getattr(found, part), headers=headers, media_type="application/octet-stream")
-    return {
+    return _as_letter(visit, found) | {
         "record": decoder.record(_shortened(found, DETAIL_BYTES, decoder), DETAIL_BYTES),
         "format": _format(visit),
         "encodings": [
@@ -345,6 +353,18 @@ def record(visit: Visit) -> Row | Response:
             for part in ("key", "value")
             for guess in decoder.missed_encodings(part, getattr(found, part))
         ],
-        "letter": (letter := parse_letter(found, own_headers(visit))),
-        "status": letter_status(visit, found, letter).text if letter.topic else "",
+    }
+
+
+def _as_letter(visit: Visit, found: ConsumedRecord) -> Row:
+    """Ordinary records name topics too, so a guess at the headers is only offered in an ordinary topic."""
+    own = headers_of(visit, found)
+    is_guess = own != own_headers(visit)
+    is_doubtful = is_guess and not holds_letters(visit, found.topic)
+    letter = parse_letter(found, NO_OWN_HEADERS if is_doubtful else own)
+    return {
+        "letter": letter,
+        "own_headers": {"topic_header": own.topic, "partition_header": own.partition},
+        "is_guess": is_guess,
+        "status": letter_status(visit, found, letter, own).text if letter.topic else "",
     }

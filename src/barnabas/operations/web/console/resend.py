@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
 from barnabas.client.key_formats import KEY_FORMATS, KeyFormat
-from barnabas.operations.redrive.dead_letters import parse_letter
+from barnabas.operations.redrive.dead_letters import OwnHeaders, parse_letter
 from barnabas.operations.redrive.key_placement import AUTO
+from barnabas.operations.redrive.own_letters import may_be_named_for_letters
 from barnabas.operations.redrive.resend import Copy, require_committed, resend
 from barnabas.operations.redrive.run import MAYBE_SENT_BEFORE, SENT_BEFORE, mark_resent, prepare_letter
 from barnabas.operations.registry import editing
@@ -17,7 +18,7 @@ from barnabas.operations.registry.errors import DataError
 from barnabas.operations.web.console.access import TIMEOUT_S
 from barnabas.operations.web.console.formats import moment
 from barnabas.operations.web.console.header_lines import headers_text, parse_headers
-from barnabas.operations.web.console.letters import letter_status, own_headers
+from barnabas.operations.web.console.letters import headers_of, letter_status, own_headers
 from barnabas.operations.web.console.previews import Fact, PreviewNeededError, show, topic_fact, was_shown
 from barnabas.operations.web.console.records import DETAIL_BYTES, chosen_record
 from barnabas.operations.web.console.resent import Place
@@ -33,12 +34,14 @@ class _Source:
     """What the form starts from.
 
     Attributes:
+        own: the headers that name its origin, by the user or by a guess.
         earlier_copies: a sentence for each sign that the record was sent before.
     """
 
     record: ConsumedRecord
     copy: Copy
     destination: str
+    own: OwnHeaders
     warnings: list[str]
     earlier_copies: list[str]
 
@@ -52,7 +55,8 @@ def _place(visit: Visit, record: ConsumedRecord) -> Place:
 
 
 def _read_source(visit: Visit) -> _Source:
-    record, own, earlier = chosen_record(visit), own_headers(visit), []
+    record, earlier = chosen_record(visit), []
+    own = headers_of(visit, record)
     copy, destination, warnings = Copy(record.key, record.value, record.headers), record.topic, list[str]()
     if (resent_ms := visit.console.resent.last_ms(_place(visit, record))) is not None:
         earlier.append(f"This console has already resent this record, at {moment(resent_ms)} UTC.")
@@ -63,12 +67,12 @@ def _read_source(visit: Visit) -> _Source:
         earlier += [text for text in found if text in (SENT_BEFORE, MAYBE_SENT_BEFORE)]
         warnings = [text for text in found if text not in earlier]
         record, copy, destination = record._replace(key=item.copy.key), item.stamped(), item.destination
-    elif (letter := parse_letter(record, own)).topic:
-        status = letter_status(visit, record, letter)
+    elif (letter := parse_letter(record, own)).topic or may_be_named_for_letters(record.topic):
+        status = letter_status(visit, record, letter, own)
         if status.may_be_sent:
             earlier.append(f"This letter's status is: {status.text}.")
     return _Source(
-        record=record, copy=copy, destination=destination, warnings=warnings, earlier_copies=earlier
+        record=record, copy=copy, destination=destination, own=own, warnings=warnings, earlier_copies=earlier
     )
 
 
@@ -148,7 +152,7 @@ def form(visit: Visit) -> Row:
         "warnings": source.warnings,
         "earlier_copies": source.earlier_copies,
         "transaction": source.record.transaction,
-        "is_letter": bool(parse_letter(source.record, own_headers(visit)).topic),
+        "is_letter": bool(parse_letter(source.record, source.own).topic),
     }
 
 
@@ -189,9 +193,11 @@ def _require_confirmations(visit: Visit, source: _Source) -> None:
 
 
 def send(visit: Visit) -> str:
-    source, decoder, own = _source(visit), RecordDecoder(visit), own_headers(visit)
+    source, decoder = _source(visit), RecordDecoder(visit)
     _require_confirmations(visit, source)
     cluster, record, to = visit.cluster, source.record, visit.text("to", source.destination).strip()
+    # A guessed partition header says nothing about another topic than the origin.
+    own = source.own if to == parse_letter(record, source.own).topic else own_headers(visit)
     key, value = (_edited(visit, decoder, name, getattr(source.copy, name)) for name in _PARTS)
     headers = source.copy.headers
     if "headers" in visit.form:
