@@ -71,7 +71,7 @@ def test_the_console_creates_a_topic_produces_and_tails_records_with_markup_and_
     audit(page, "new-topic")
     submit(page, "Create topic", topic="notes", configs="retention.ms=987654321")
     follow(page, "link", "Configs")
-    expect(column(page, "Configs", 2).first).to_have_text("987654321")
+    expect(column(page, "Configs", 2).locator("code").first).to_have_text("987654321")
     audit(page, "configs")
     follow(page, "link", "Produce")
     submit(page, "Produce record", key=MARKUP, value=f"{MARKUP}\n2", headers=f"{MARKUP}={MARKUP}")
@@ -137,7 +137,7 @@ def test_the_topic_page_shows_readers_alters_the_topic_and_finds_a_record(page, 
     expect(page.get_by_role("alert")).to_contain_text("INVALID_CONFIG")
     expect(page.get_by_label("Value")).to_have_value(MARKUP)
     submit(page, "Set value", value="987654321")
-    expect(column(page, "Configs", 2).first).to_have_text("987654321")
+    expect(column(page, "Configs", 2).locator("code").first).to_have_text("987654321")
     audit(page, "changed-config")
     follow(page, "link", "Change retention.ms")
     submit(page, "Use the default")
@@ -559,6 +559,12 @@ def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_th
             follow(page, "link", "Skip this record…")
             expect(column(page, "Preview", 6)).to_have_text(["skips 1"])
             audit(page, "skip")
+        with page.context.new_page() as stopped:
+            stopped.goto(f"{own.url}/group?group=billing")
+            expect(card(stopped, "Members")).to_contain_text("No members")
+            for name in ("Skip this record…", "Skip 20 of orders-0"):
+                expect(stopped.get_by_role("link", name=name)).to_have_attribute("href", skip)
+            audit(stopped, "group-stopped")
         with Cluster([(own.host, own.port)]) as cluster:
             create_partitions(cluster, "orders", 2)
             commit_offsets(cluster, "billing", {("orders", 1): 0})
@@ -567,3 +573,5 @@ def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_th
             assert committed_offsets(cluster, "billing") == {("orders", 0): 21, ("orders", 1): 0}
         page.goto(own.url + skip)
         expect(page.get_by_role("alert")).to_contain_text("already past that record")
+        page.goto(f"{own.url}/group?group=billing")
+        expect(page.locator("main")).not_to_contain_text("was stuck at")

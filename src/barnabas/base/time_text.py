@@ -7,11 +7,26 @@ from datetime import UTC, datetime, timedelta
 from fractions import Fraction
 from typing import Final
 
-UNIT_MS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
+from barnabas.base.quantities import counted
+
+UNIT_MS: Final = {"w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 MS_MAX: Final = 2**63 - 1
 
 _NUMBER: Final = r"\d{1,30}(?:\.\d{1,30})?"
-_SHORT: Final = re.compile("".join(rf"(?:(?P<{unit}>{_NUMBER}) ?{unit} ?)?" for unit in UNIT_MS))
+_SPELLINGS: Final = {
+    "w": "weeks?|w",
+    "d": "days?|d",
+    "h": "hours?|hrs?|h",
+    "m": "minutes?|mins?|m",
+    "s": "seconds?|secs?|s",
+    "ms": "milliseconds?|millis|ms",
+}
+_SHORT: Final = re.compile(
+    "".join(
+        rf"(?:(?P<{unit}>{_NUMBER}) ?(?:{words})(?:,? (?:and )?(?=\d))?)?"
+        for unit, words in _SPELLINGS.items()
+    )
+)
 _ISO_8601: Final = re.compile(
     rf"p(?:(?P<d>{_NUMBER})d)?(?:t(?:(?P<h>{_NUMBER})h)?(?:(?P<m>{_NUMBER})m)?(?:(?P<s>{_NUMBER})s)?)?"
 )
@@ -28,33 +43,33 @@ def _duration_ms(text: str) -> int | None:
     if found is None or not any(found.groups()):
         return None
     # Whoever purges what is older than 6M may mean months, and would lose all but six minutes.
-    if found.re is _SHORT and re.search("M(?![sS])", text):
+    if found.re is _SHORT and re.search("M(?![a-zA-Z])", text):
         raise ValueError(f"{text!r} is an ambiguous duration; write m for minutes, or months as days: 30d")
     return round(sum(Fraction(count) * UNIT_MS[unit] for unit, count in found.groupdict().items() if count))
 
 
 def parse_duration_ms(text: str) -> int:
-    """Parse a duration such as `10m`, `1h30m` or `PT10M`, to the nearest millisecond.
+    """Parse a duration such as `10m`, `1h30m`, `7 days` or `PT10M`, to the nearest millisecond.
 
     Raises:
         ValueError: another form, such as a number without a unit, or more than MS_MAX.
     """
     duration_ms = _duration_ms(text)
     if duration_ms is None:
-        raise ValueError(f"{text!r} is not a duration such as 500ms, 90s, 10m, 1h30m, 2d or PT10M")
+        raise ValueError(f"{text!r} is not a duration such as 500ms, 90s, 10m, 1h30m, 2d, 7 days or PT10M")
     if duration_ms > MS_MAX:
         raise ValueError(f"{text!r} is too long a duration")
     return duration_ms
 
 
-def config_text(name: str, text: str) -> str:
-    """Return a config's value, with a duration such as `7d` as a number if the config counts milliseconds.
-
-    Raises:
-        ValueError: an ambiguous duration.
-    """
-    duration_ms = _duration_ms(text) if name.endswith(".ms") else None
-    return text if duration_ms is None else str(duration_ms)
+def exact_duration_text(duration_ms: int) -> str:
+    """Return a positive duration in words that `parse_duration_ms` reads back, such as `1 day 12 hours`."""
+    parts, rest_ms = [], duration_ms
+    for unit, word in (("d", "day"), ("h", "hour"), ("m", "minute"), ("s", "second"), ("ms", "millisecond")):
+        count, rest_ms = divmod(rest_ms, UNIT_MS[unit])
+        if count:
+            parts.append(counted(count, word).replace(",", ""))
+    return " ".join(parts)
 
 
 def is_plausible_ms(number: int) -> bool:

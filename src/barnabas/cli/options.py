@@ -7,7 +7,8 @@ from typing import IO, TYPE_CHECKING, Any
 import click
 
 from barnabas import __version__
-from barnabas.base.time_text import UNIT_MS, config_text, doubt_about, parse_duration_ms
+from barnabas.base.config_values import config_text
+from barnabas.base.time_text import UNIT_MS, doubt_about, parse_duration_ms
 from barnabas.cli.command_config import client_options, command_config_option
 from barnabas.cli.output import print_notice, print_warning, warn_once
 from barnabas.client.address import parse_bootstrap
@@ -55,7 +56,7 @@ class KeyValue(ParamType):
 
 
 class ConfigEntry(KeyValue):
-    """An option type for KEY=VALUE, where a key that ends in `.ms` also takes a duration such as 7d."""
+    """An option type for KEY=VALUE, where a key that ends in `.ms` or `.bytes` also takes 7d or 1GiB."""
 
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
@@ -255,7 +256,7 @@ def letter_options[Command: Callable[..., Any]](command: Command) -> Command:
         "--partition-header",
         metavar="NAME",
         default="",
-        help="The header of your own dead letters that has the origin's partition.",
+        help="The header of your own dead letters that has the partition to send them to.",
     )(command)
     command = click.option(
         "--topic-header",
@@ -264,7 +265,7 @@ def letter_options[Command: Callable[..., Any]](command: Command) -> Command:
         help="The header of your own dead letters that has the origin's topic.",
     )(command)
     return click.option(
-        "--superseded", is_flag=True, help="Send a letter even if a compacted origin has a newer value."
+        "--superseded", is_flag=True, help="Send a letter even if a compacted topic has a newer value."
     )(command)
 
 

@@ -25,7 +25,7 @@ from barnabas.operations.diagnosis.evidence import (
     Trail,
 )
 from barnabas.operations.diagnosis.findings import some
-from barnabas.operations.diagnosis.source import FINISHED, Histories, Source
+from barnabas.operations.diagnosis.source import Histories, Progress, Source
 from barnabas.operations.redrive.progress import is_progress
 from barnabas.system.tcp_state import TcpState
 
@@ -121,7 +121,7 @@ class Collector:
         return [info for info in own if info.leader >= 0]
 
     def _add_partitions(
-        self, evidence: Evidence, led: Sequence[PartitionInfo], offsets: Mapping[TopicPartition, int | None]
+        self, evidence: Evidence, led: Sequence[PartitionInfo], offsets: Mapping[TopicPartition, Progress]
     ) -> None:
         found, silent = self._source.bounds(led), []
         for info in led:
@@ -129,6 +129,7 @@ class Collector:
             if (bounds := found.get(key)) is None:
                 silent.append(f"{info.topic}-{info.partition} on broker {info.leader}")
                 continue
+            progress = offsets.get(key, Progress())
             evidence.partitions[key] = PartitionEvidence(
                 topic=info.topic,
                 partition=info.partition,
@@ -138,7 +139,8 @@ class Collector:
                 end=bounds.end,
                 ends=bounds.ends,
                 long_ends=bounds.long_ends,
-                committed=bounds.end if offsets.get(key) == FINISHED else offsets.get(key),
+                committed=bounds.end if progress.unfinished == 0 else progress.offset,
+                unfinished=progress.unfinished,
             )
         if silent:
             evidence.is_partial = True

@@ -7,7 +7,7 @@ from barnabas.base.removals import Removal
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.net.transfer import Transfer
-from barnabas.operations.diagnosis.lag import position_of
+from barnabas.operations.diagnosis.lag import lag_of, position_of
 from barnabas.operations.upkeep.health import Reason
 
 Trail = list[tuple[int, int]]
@@ -141,6 +141,7 @@ class PartitionEvidence:
     Attributes:
         start, stable, end: the log start offset, last stable offset and high watermark.
         committed: for a share group, its start offset.
+        unfinished: how many offsets a share group has left.
         long_commits, long_ends: sparser samples that reach further back. In `long_ends`, a value also has the
             time at which it was last seen.
         sampled_since_ms: earlier points of `long_ends` are only bounds.
@@ -158,6 +159,7 @@ class PartitionEvidence:
     stable: int
     end: int
     committed: int | None = None
+    unfinished: int | None = None
     commits: Trail = field(default_factory=list)
     ends: Trail = field(default_factory=list)
     first_commit_ms: int | None = None
@@ -200,7 +202,7 @@ class PartitionEvidence:
 
     @property
     def lag(self) -> int:
-        return max(0, self.end - self.position)
+        return lag_of(self.position, self.end, self.unfinished)
 
     @property
     def may_be_marker(self) -> bool:

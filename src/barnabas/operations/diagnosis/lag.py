@@ -24,6 +24,12 @@ def position_of(committed: int | None, log_start: int) -> int:
     return max(log_start, committed or 0)
 
 
+def lag_of(position: int, end: int, unfinished: int | None) -> int:
+    """Return the offsets that are left. A share group reports them as `unfinished`, with the deleted ones."""
+    held = max(0, end - position)
+    return held if unfinished is None else min(held, unfinished)
+
+
 def partition_lags(
     cluster: Cluster,
     partitions: Sequence[PartitionInfo],
@@ -40,5 +46,5 @@ def partition_lags(
         found[key] = PartitionLag(end, None, None)
         if key in starts and (committed.get(key) is not None or key in unread):
             position = position_of(committed.get(key), starts[key])
-            found[key] = PartitionLag(end, position, max(0, end - position))
+            found[key] = PartitionLag(end, position, lag_of(position, end, None))
     return found

@@ -22,7 +22,7 @@ from barnabas.coordinator.runtime.partition_for import partition_for
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.operations.diagnosis.evidence import Client, Transaction
-from barnabas.operations.diagnosis.source import FINISHED, Bounds, Histories, Topics
+from barnabas.operations.diagnosis.source import Bounds, Histories, Progress, Topics
 from barnabas.operations.diagnosis.waiting_records import Waiting, waiting_records
 from barnabas.operations.upkeep.facts import Facts
 from barnabas.operations.upkeep.health import Kind, Reason, judge
@@ -111,11 +111,12 @@ class LiveSource:
                 raise
             return None
 
-    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, int | None]:
+    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, Progress]:
         if group.kind != "share":
-            return groups.committed_offsets(self._cluster, group.group_id)
+            committed = groups.committed_offsets(self._cluster, group.group_id)
+            return {key: Progress(offset) for key, offset in committed.items()}
         found = share_groups.share_offsets(self._cluster, group.group_id)
-        return {key: FINISHED if offset.lag == 0 else offset.start_offset for key, offset in found.items()}
+        return {key: Progress(offset.start_offset, offset.lag) for key, offset in found.items()}
 
     def commit_metadata(self, group_id: str) -> list[str]:
         return [metadata for _, metadata in groups.committed_with_metadata(self._cluster, group_id).values()]

@@ -1,7 +1,7 @@
 """What a `Collector` needs to know from the brokers. `live` and `survey` are the two sources."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.groups import GroupInfo, TopicPartition
@@ -9,11 +9,19 @@ from barnabas.operations.diagnosis.evidence import Client, Trail, Transaction
 from barnabas.operations.diagnosis.waiting_records import Waiting
 from barnabas.operations.upkeep.health import Reason
 
-FINISHED: Final = 2**63
-"""Stands for the offset of a share partition without lag, whose start offset can trail."""
-
 Histories = Mapping[int, Mapping[str, Any]]
 """The response of each broker's admin socket."""
+
+
+class Progress(NamedTuple):
+    """A group's committed offset in a partition, or a share group's start offset, which can trail.
+
+    Attributes:
+        unfinished: how many offsets a share group has left, since it finishes them in any order.
+    """
+
+    offset: int | None = None
+    unfinished: int | None = None
 
 
 class Topics(NamedTuple):
@@ -51,7 +59,7 @@ class Source(Protocol):
 
     def describe(self, group_id: str) -> GroupInfo | None: ...
 
-    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, int | None]: ...
+    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, Progress]: ...
 
     def commit_metadata(self, group_id: str) -> Sequence[str]: ...
 

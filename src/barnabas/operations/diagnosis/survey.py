@@ -19,7 +19,7 @@ from barnabas.net.local_client import ask
 from barnabas.operations.diagnosis.case import client_of
 from barnabas.operations.diagnosis.collect import topics_of
 from barnabas.operations.diagnosis.evidence import Client, Trail
-from barnabas.operations.diagnosis.source import FINISHED, Bounds, Histories, Topics
+from barnabas.operations.diagnosis.source import Bounds, Histories, Progress, Topics
 from barnabas.operations.diagnosis.waiting_records import Waiting
 from barnabas.operations.upkeep.health import Reason
 from barnabas.protocol import messages as m
@@ -125,9 +125,9 @@ class Survey:
         for name, group in self._groups.items():
             offsets = self.offsets(group)
             for row in self._rows(self._topics[name]):
-                committed = offsets.get((row["topic"], row["partition"])) or 0
-                if "start" in row and "end" in row and committed != FINISHED:
-                    yield row, committed
+                progress = offsets.get((row["topic"], row["partition"]), Progress())
+                if "start" in row and "end" in row and progress.unfinished != 0:
+                    yield row, progress.offset or 0
 
     def _read_offsets(self) -> None:
         self._read_partitions(set().union(*self._topics.values()) - self._partitions.keys())
@@ -196,14 +196,17 @@ class Survey:
     def describe(self, group_id: str) -> GroupInfo | None:
         return self._groups.get(group_id)
 
-    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, int | None]:
+    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, Progress]:
         history = self._histories[group.group_id]
         offsets = {
-            (row["topic"], row["partition"]): row["trail"][-1][1] for row in history.get("commits", ())
+            (row["topic"], row["partition"]): Progress(offset)
+            for row in history.get("commits", ())
+            if (offset := row["trail"][-1][1]) >= 0
         }
         for topic, number, start_offset, lag, _ in history.get("shares", ()):
-            offsets[topic, number] = FINISHED if lag == 0 else start_offset
-        return {key: offset for key, offset in offsets.items() if offset >= 0}
+            if start_offset >= 0:
+                offsets[topic, number] = Progress(start_offset, lag if lag >= 0 else None)
+        return offsets
 
     def commit_metadata(self, group_id: str) -> list[str]:
         return list(self._histories[group_id].get("metadata", ()))

@@ -8,14 +8,15 @@ present ACLs.
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from barnabas.base.limits import kept_key
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
+from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
 from barnabas.operations.diagnosis.collect import Collector
 from barnabas.operations.diagnosis.evidence import Evidence
@@ -35,16 +36,40 @@ _GROUPS_SHOWN_MAX: Final = 10
 _METRIC_WAIT_S: Final = 2.0
 
 
+class _Stop(NamedTuple):
+    """The offset of the record at which a group was stuck, and the group's position at that time."""
+
+    offset: int
+    position: int
+
+
 @dataclass(frozen=True, slots=True)
 class _Check:
     at_s: float = -float("inf")
     verdict: Verdict | None = None
     watched: Evidence | None = None
     entries: int = 1
+    stops: Mapping[TopicPartition, _Stop] = field(default_factory=dict)
 
     @property
     def status(self) -> Status | None:
         return self.verdict and self.verdict.status
+
+
+def _stops(
+    earlier: Mapping[TopicPartition, _Stop], evidence: Evidence, diagnosis: Diagnosis
+) -> dict[TopicPartition, _Stop]:
+    """Keep each stop until the group moves. Its finding ends sooner, when the consumer is stopped."""
+    partitions = evidence.partitions
+    stops = {
+        key: stop
+        for key, stop in earlier.items()
+        if key in partitions and partitions[key].position == stop.position
+    }
+    if diagnosis.status is Status.STUCK:
+        for record in filter(None, (finding.record for finding in diagnosis.problems)):
+            stops[record[:2]] = _Stop(record.offset, partitions[record[:2]].position)
+    return stops
 
 
 @dataclass
@@ -91,17 +116,22 @@ class Diagnoses:
             group_id, last.watched if time.monotonic() - last.at_s < _WATCH_GAP_S else None
         )
         diagnosis = diagnose(evidence)
-        check = _Check(time.monotonic(), verdict_of(evidence, diagnosis))
+        stops = _stops(last.stops, evidence, diagnosis)
+        check = _Check(time.monotonic(), verdict_of(evidence, diagnosis), entries=1 + len(stops), stops=stops)
         if evidence.group and (evidence.is_share or evidence.unseen):
             partitions = {
                 key: replace(partition, record=None, other_record=None, readers=[])
                 for key, partition in evidence.partitions.items()
             }
             watched = replace(evidence, partitions=partitions, lookups=[], refusals=[])
-            entries = 1 + len(partitions) + len(evidence.group.members) + len(evidence.changes)
+            entries = check.entries + len(partitions) + len(evidence.group.members) + len(evidence.changes)
             check = replace(check, watched=watched, entries=entries)
         self._keep(login, group_id, check)
         return evidence, diagnosis
+
+    def stuck_offsets(self, login: str, group_id: str) -> dict[TopicPartition, int]:
+        """Return the records at which a group was found stuck, and had not moved by its last check."""
+        return {key: stop.offset for key, stop in self._last(login, group_id).stops.items()}
 
     def verdict(self, login: str, group_id: str) -> Verdict | None:
         """Return the result of a group's last check, unless that is too old."""

@@ -15,6 +15,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Route
 
+from barnabas.base.config_values import config_words, editable_config_text
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, LoginError, error_name
 from barnabas.client.key_formats import KEY_FORMATS
@@ -77,6 +78,7 @@ class Page:
         view: returns the template's variables. After an error only the template's `controls` block is shown.
         submit: handles a POST and returns the redirect URL.
         facts: reads again what the form showed, before `submit` may write; see `previews.py`.
+        has_form_id: its address has the id of its form; see `submissions.py`.
     """
 
     template: str
@@ -84,6 +86,7 @@ class Page:
     view: Callable[[Visit], Row | Response] = lambda _: {}
     submit: Callable[[Visit], str] | None = None
     facts: Callable[[Visit], Iterable[Fact]] | None = None
+    has_form_id: bool = False
 
 
 def _try_login(target: Target, credentials: Credentials) -> None:
@@ -134,7 +137,9 @@ PAGES: dict[str, Page] = {
     ),
     "/records": Page("records", "Topics", records.records),
     "/record": Page("record", "Topics", records.record),
-    "/produce": Page("produce", "Topics", topics.produce_form, topics.produce, topics.produce_facts),
+    "/produce": Page(
+        "produce", "Topics", topics.produce_form, topics.produce, topics.produce_facts, has_form_id=True
+    ),
     "/resend": Page("resend", "Topics", resend.form, resend.send, resend.facts),
     "/redrive": Page("redrive", "Topics", redrive.preview, redrive.start, redrive.facts),
     "/redrive-progress": Page(
@@ -199,6 +204,8 @@ class _Site:
             NUMBER_FORMATS=NUMBER_FORMATS,
             KEY_FORMATS=KEY_FORMATS,
             payload_note=formats.payload_note,
+            config_words=config_words,
+            editable_config_text=editable_config_text,
             target=console.target,
             random_id=secrets.token_urlsafe,
             RecordEncoder=schemas.RecordEncoder,
@@ -266,7 +273,7 @@ class _Site:
             return self._view(page, visit)
         outcome = self._submissions.once(visit, partial(_submit, page.submit, page.facts, visit))
         if outcome.status == 303:
-            return RedirectResponse(outcome.text, 303)
+            return RedirectResponse(_next_address(page, outcome), 303)
         if outcome.status == 409:
             again = Visit(self._console, visit.path, visit.query, visit.token)  # with nothing cached
             again.form = visit.form
@@ -303,6 +310,13 @@ class _Site:
             "outdated": "",
         }
         return HTMLResponse(template.render(defaults | variables).encode(errors="backslashreplace"), status)
+
+
+def _next_address(page: Page, outcome: Outcome) -> str:
+    if not page.has_form_id:
+        return outcome.text
+    repeated = "&repeated=1" if outcome.is_late_repeat else ""
+    return f"{outcome.text}&form={secrets.token_urlsafe()}{repeated}"
 
 
 def _submit(

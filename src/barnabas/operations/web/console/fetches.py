@@ -5,7 +5,7 @@ from pathlib import PurePath
 from barnabas.base.errors import ErrorCode
 from barnabas.client.errors import BrokerError
 from barnabas.operations.web.console.charts import log_strip
-from barnabas.operations.web.console.visit import PAGE_ROWS, Row, Table, Visit
+from barnabas.operations.web.console.visit import PAGE_ROWS, Row, Table, Visit, config_value, integer
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.fetch import FetchReason
 from barnabas.security.resources import Operation
@@ -60,6 +60,11 @@ def fetches(visit: Visit) -> Row:
     }
 
 
+def _limit(visit: Visit, name: str) -> int:
+    text = config_value(name.replace("_", "."), visit.text(name))
+    return integer(text, name.replace("_", " ").capitalize(), low=-3)
+
+
 def explain(visit: Visit) -> Row:
     _require(visit, visit.text("topic"), Operation.READ)
     offset = visit.number("offset", bits=64)
@@ -68,7 +73,7 @@ def explain(visit: Visit) -> Row:
         "partition": visit.number("partition"),
         "offset": offset,
         "read_committed": visit.choice("read_committed", "0", "1") == "1",
-        **{name: visit.number(name, low=-3) for name in _LIMITS if visit.text(name)},
+        **{name: _limit(visit, name) for name in _LIMITS if visit.text(name)},
     }
     # Transactional ids have ACLs of their own, which the Transactions page applies.
     found: Row = visit.ask("explain", fetch=fetch, layout=True, transactional_ids=visit.credentials is None)

@@ -18,7 +18,7 @@ from barnabas.operations.diagnosis.collect import Collector
 from barnabas.operations.diagnosis.decoded_records import decoded_records
 from barnabas.operations.diagnosis.evidence import Evidence
 from barnabas.operations.diagnosis.findings import Diagnosis, Status
-from barnabas.operations.diagnosis.lag import partition_lags
+from barnabas.operations.diagnosis.lag import lag_of, partition_lags
 from barnabas.operations.diagnosis.live import LiveSource
 from barnabas.operations.diagnosis.overview import rank
 from barnabas.operations.web.console.history import Points
@@ -28,6 +28,7 @@ from barnabas.operations.web.console.visit import InputError, Row, Visit
 SORTED_GROUPS_MAX = 500
 """Each group's lag takes several requests, so a longer list measures only the page that is shown."""
 
+_EARLIER_STOPS_MAX = 10
 _READERS_S = 3.0
 _READERS_RETRY_S = 0.5
 
@@ -56,8 +57,11 @@ def _progress(
     keys = {key for key in (*offsets, *assigned, *unread) if topic in (None, key[0])}
     found, rows = partition_lags(cluster, known_partitions(cluster, keys), offsets, unread), []
     for key in sorted(keys):
-        end, _, lag = found.get(key, (None, None, None))
-        lag = shares[key].lag if key in shares else lag
+        end, position, lag = found.get(key, (None, None, None))
+        if key in shares:
+            lag = shares[key].lag
+            if lag is not None and position is not None and end is not None:
+                lag = lag_of(position, end, lag)
         offset = offsets.get(key)
         is_unknown = lag is None and (end is None or (offset is not None and offset >= 0))
         place = {"topic": key[0], "partition": key[1]}
@@ -178,12 +182,23 @@ def _decoded(visit: Visit, diagnosis: Diagnosis) -> Diagnosis:
     )
 
 
+def _may_skip(visit: Visit, evidence: Evidence, key: TopicPartition, offset: int) -> bool:
+    """Whether to offer a reset to just after a record.
+
+    A share group would get the later records again. Beyond the last stable offset, the group would lose the
+    first part of a transaction that may still commit.
+    """
+    if visit.console.target.is_read_only or evidence.is_share or key not in evidence.partitions:
+        return False
+    return offset < evidence.partitions[key].stable
+
+
 def group(visit: Visit) -> Row:
     evidence, diagnosis = visit.console.diagnoses.check(
         visit.login, Collector(LiveSource(visit.cluster)), visit.text("group")
     )
     if evidence.group is None and diagnosis.findings:
-        return {"info": None, "diagnosis": diagnosis}
+        return {"info": None, "diagnosis": diagnosis, "stops": [], "earlier_stops": []}
     info = evidence.group or groups.describe_group(visit.cluster, visit.text("group"))
     owners, by_topic = defaultdict(list), defaultdict(list)
     for member in info.members:
@@ -194,16 +209,26 @@ def group(visit: Visit) -> Row:
         row["clients"] = ", ".join(owners[row["topic"], row["partition"]])
         row["lag_ms"] = None if row["lag"] is None else _lag_ms(evidence, (row["topic"], row["partition"]))
         partition = evidence.partitions.get((row["topic"], row["partition"]))
-        row["next_record"] = partition.record if partition else None
+        record = partition.record if partition else None
+        row["skippable"] = (
+            record if record and _may_skip(visit, evidence, record[:2], record.offset) else None
+        )
         by_topic[row["topic"]].append(row)
     topics = [{"topic": name, "partitions": len(some)} | _total(some) for name, some in by_topic.items()]
     members = [
         {"member": one, "client": one.client_id, "partitions": len(one.partitions or ())}
         for one in info.members
     ]
+    stuck = visit.console.diagnoses.stuck_offsets(visit.login, visit.text("group"))
+    stops = [(*key, offset) for key, offset in stuck.items() if _may_skip(visit, evidence, key, offset)]
+    named = {finding.record[:3] for finding in diagnosis.problems if finding.record}
+    is_halted = diagnosis.status is Status.STUCK or bool(stops) or not info.members
     return {
         "info": info,
         "diagnosis": _decoded(visit, diagnosis),
+        "stops": stops,
+        "earlier_stops": [stop for stop in stops if stop not in named][:_EARLIER_STOPS_MAX],
+        "may_skip": is_halted and any(row["skippable"] for row in rows),
         "gaps": Visibility(visit.cluster).topics(with_names=False),
         "total": _total(rows),
         "history": _record_lag(visit, info.group_id, _total(rows)["lag"]),

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 
+from barnabas.base.config_values import ungrouped
 from barnabas.base.time_text import doubt_about, is_plausible_ms, parse_time_ms
 from barnabas.client.admin import EARLIEST, offsets_at
 from barnabas.client.cluster import Cluster, PartitionInfo
@@ -12,7 +13,7 @@ from barnabas.client.errors import ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.log_dirs import LogDirInfo, describe_log_dirs
 from barnabas.client.selection import Selection
-from barnabas.operations.web.console.visit import InputError, Visit, integer, ungrouped
+from barnabas.operations.web.console.visit import InputError, Visit, integer
 
 Offsets = dict[TopicPartition, int]
 

@@ -1,9 +1,10 @@
 """The preview of an offset reset, and its application."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import reduce
 
-from barnabas.client import groups
+from barnabas.client import groups, share_groups
 from barnabas.client.admin import EARLIEST, offsets_at
 from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import ConnectionLostError
@@ -14,6 +15,7 @@ from barnabas.operations.diagnosis.sessions import session_notice
 from barnabas.operations.web.console.groups import known_partitions
 from barnabas.operations.web.console.offsets import Offsets, seek
 from barnabas.operations.web.console.previews import Fact, show, topic_fact
+from barnabas.operations.web.console.reset_effect import Count, Effect, effect_of
 from barnabas.operations.web.console.visit import InputError, Row, Visit, integer, url
 
 Committed = Mapping[TopicPartition, int | None]
@@ -46,6 +48,42 @@ def _chosen_partitions(visit: Visit, old: Committed) -> list[PartitionInfo]:
     return [cluster.leader_of(name, number) for name in names for number in numbers]
 
 
+def _finished(
+    cluster: Cluster, info: GroupInfo, partitions: Sequence[PartitionInfo]
+) -> dict[TopicPartition, Count]:
+    """Return how many offsets a share group has finished from its start offset on, in each partition.
+
+    Its lag counts up to the partition's end at some moment between the two requests for that end.
+    """
+    if info.kind != "share":
+        return {}
+    before = offsets_at(cluster, partitions)
+    shares = share_groups.share_offsets(cluster, info.group_id)
+    found = {}
+    for key, end in offsets_at(cluster, partitions).items():
+        start, lag = shares.get(key, (None, None))
+        if start is not None:
+            least = 0 if lag is None else before.get(key, 0) - start - lag
+            found[key] = Count(max(0, least), max(0, end - start - (lag or 0)))
+    return found
+
+
+def _total(counts: Iterable[Count]) -> Count:
+    return reduce(Count.plus, counts, Count())
+
+
+def _check_skip(old: Committed, new: Offsets, starts: Offsets, unstable: Sequence[str]) -> None:
+    if any(
+        (offset := old.get(key)) is not None and max(offset, starts.get(key, 0)) >= new[key] for key in new
+    ):
+        raise InputError("The group is already past that record, so there is nothing to skip.")
+    if unstable:
+        raise InputError(
+            f"That record is not skipped while a transaction in {unstable[0]} is open, because the group "
+            "could lose a part of it. Wait until the transaction commits or aborts."
+        )
+
+
 def preview(visit: Visit) -> Row:
     cluster, (info, old) = visit.cluster, _group(visit)
     refusal = _refusal(cluster, info)
@@ -58,34 +96,39 @@ def preview(visit: Visit) -> Row:
         raise ConnectionLostError("Some partitions are unavailable, so their new offsets are unknown.")
     new = {key: span.start for key, span in spans.items()}
     starts = offsets_at(cluster, partitions, EARLIEST)
-    moves = {key: _move(old.get(key), new[key], starts.get(key, 0)) for key in new}
-    if visit.text("skip") and any(move is not None and move <= 0 for move in moves.values()):
-        raise InputError("The group is already past that record, so there is nothing to skip.")
+    stable, finished = offsets_at(cluster, partitions, committed=True), _finished(cluster, info, partitions)
+    unstable = [
+        f"{key[0]}-{key[1]}" for key in new if new[key] > max(stable.get(key, new[key]), old.get(key) or 0)
+    ]
+    if visit.text("skip"):
+        _check_skip(old, new, starts, unstable)
+    effects = {
+        key: effect_of(offset, new[key], range(starts.get(key, 0), span.stop), finished.get(key, Count()))
+        for key, span in spans.items()
+        if (offset := old.get(key)) is not None
+    }
     rows = [
         {
             "topic": key[0],
             "partition": key[1],
             "old": old.get(key),
             "new": new[key],
-            "move": moves[key],
+            "effect": effects.get(key),
+            "move": effects[key].skipped.most - effects[key].repeated.most if key in effects else None,
             "lag": len(span),
         }
         for key, span in spans.items()
     ]
-    show(visit, _facts(cluster, info, old, new, lost=[]))
+    show(visit, _facts(cluster, info, old, new, lost=[], has_read_on=False))
     return {
         "refusal": refusal,
         "changes": visit.table("changes", rows, "topic"),
-        "skipped": sum(move for move in moves.values() if move and move > 0),
-        "repeated": -sum(move for move in moves.values() if move and move < 0),
-        "uncommitted": sum(move is None for move in moves.values()),
+        "effect": reduce(Effect.plus, effects.values(), Effect()),
+        "uncommitted": len(new) - len(effects),
+        "unstable": unstable,
+        "finished": _total(finished.values()).most,
         "plan": " ".join(f"{name}:{number}:{offset}" for (name, number), offset in new.items()),
     }
-
-
-def _move(old: int | None, new: int, log_start: int) -> int | None:
-    """Return how many offsets that the log still holds are skipped, or read again if it is negative."""
-    return None if old is None else new - max(old, log_start)
 
 
 def _planned(visit: Visit) -> Offsets:
@@ -99,11 +142,18 @@ def _planned(visit: Visit) -> Offsets:
 
 
 def _facts(
-    cluster: Cluster, info: GroupInfo, old: Committed, new: Offsets, lost: Sequence[TopicPartition]
+    cluster: Cluster,
+    info: GroupInfo,
+    old: Committed,
+    new: Offsets,
+    lost: Sequence[TopicPartition],
+    *,
+    has_read_on: bool,
 ) -> Iterator[Fact]:
     for name in sorted({name for name, _ in new}):
         yield topic_fact(cluster.topic(name))
     yield Fact("The group's offsets have changed", (info.kind, [(key, old.get(key)) for key in sorted(new)]))
+    yield Fact("The group has finished more records", has_read_on)
     yield Fact("A new offset was deleted from its log, or became unavailable,", lost)
 
 
@@ -115,7 +165,10 @@ def facts(visit: Visit) -> Iterator[Fact]:
     partitions = known_partitions(cluster, set(new))
     starts, ends = offsets_at(cluster, partitions, EARLIEST), offsets_at(cluster, partitions)
     lost = [key for key, at in new.items() if key not in starts or not starts[key] <= at <= ends.get(key, -1)]
-    return _facts(cluster, info, old, new, lost)
+    has_read_on = _total(_finished(cluster, info, partitions).values()).least > visit.number(
+        "finished", bits=64
+    )
+    return _facts(cluster, info, old, new, lost, has_read_on=has_read_on)
 
 
 def apply(visit: Visit) -> str:

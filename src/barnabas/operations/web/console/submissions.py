@@ -2,6 +2,9 @@
 
 Each rendered form has a random `submission` field. A request with the same session, URL and fields waits for
 the first one, and gets its outcome. That includes a failure, because a request can fail after it has written.
+
+Back loads a page again, and the browser then restores what was typed. No fact would stop the produce form
+from acting again, so its id is in its address, as the parameter `form`, and stays the same.
 """
 
 import threading
@@ -19,11 +22,16 @@ _SUBJECT_LOCKS = 256
 
 
 class Outcome(NamedTuple):
-    """The URL to go to after status 303, or else an error message and the field that it points to."""
+    """The URL to go to after status 303, or else an error message and the field that it points to.
+
+    Attributes:
+        is_late_repeat: the form had been applied before this request arrived, unlike in a double click.
+    """
 
     status: int
     text: str
     field: str = ""
+    is_late_repeat: bool = False
 
 
 class Submissions:
@@ -42,6 +50,8 @@ class Submissions:
             first = self._outcomes.setdefault(key, own)
             if len(self._outcomes) > _KEPT_MAX:
                 del self._outcomes[next(iter(self._outcomes))]
+        if first.done():
+            return first.result()._replace(is_late_repeat=True)
         if first is own:
             outcome = Outcome(500, "An internal error occurred. The broker's log has the details.")
             try:

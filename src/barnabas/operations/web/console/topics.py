@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from barnabas.base.errors import ErrorCode
-from barnabas.base.time_text import config_text
 from barnabas.client import admin, configs
 from barnabas.client.admin import offsets_at
 from barnabas.client.cluster import TopicInfo
@@ -18,7 +17,15 @@ from barnabas.operations.web.console.header_lines import parse_headers
 from barnabas.operations.web.console.offsets import Offsets, log_dirs
 from barnabas.operations.web.console.previews import Fact, show, topic_fact
 from barnabas.operations.web.console.schemas import RecordEncoder
-from barnabas.operations.web.console.visit import InputError, Row, Visit, integer, name_and_value, url
+from barnabas.operations.web.console.visit import (
+    InputError,
+    Row,
+    Visit,
+    config_value,
+    integer,
+    name_and_value,
+    url,
+)
 
 _ENCODING_FIELDS = ("key_encoding", "value_encoding", "key_schema_message", "value_schema_message")
 
@@ -127,17 +134,10 @@ def config_form(visit: Visit) -> Row:
     return {"config": visit.cached(_chosen_config)}
 
 
-def _config_text(name: str, typed: str) -> str:
-    try:
-        return config_text(name, typed.strip())
-    except ValueError as error:
-        raise InputError(f"{error}.") from None
-
-
 def change_config(visit: Visit) -> str:
     name = visit.cached(_chosen_config).name
     if visit.choice("operation", "set", "delete") == "set":
-        operation, value = configs.Operation.SET, _config_text(name, visit.text("value"))
+        operation, value = configs.Operation.SET, config_value(name, visit.text("value"))
     else:
         operation, value = configs.Operation.DELETE, None
     change = configs.Alteration(operation=operation, name=name, value=value)
@@ -163,7 +163,7 @@ def create(visit: Visit) -> str:
         name,
         partitions=visit.number("partitions", -1, low=1),
         replication_factor=visit.number("replicas", -1, low=1, bits=16),
-        configs={key.strip(): _config_text(key.strip(), value) for key, value in pairs},
+        configs={key.strip(): config_value(key.strip(), value) for key, value in pairs},
     )
 
     def look_up() -> None:  # in a cluster, this broker learns of the topic a moment later

@@ -1,12 +1,12 @@
 """One page request: its parameters, its user's view of the cluster, and sorted, paged tables."""
 
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import urlencode
 
+from barnabas.base.config_values import config_text, ungrouped
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin
 from barnabas.client.errors import BrokerError
@@ -46,10 +46,12 @@ def url(path: str, /, **query: object) -> str:
     return f"{path}?{text}" if text else path
 
 
-def ungrouped(text: str) -> str:
-    """Return a number that the console displays as 50,111 without its commas, and other text unchanged."""
-    text = text.strip()
-    return text.replace(",", "") if re.fullmatch(r"-?[0-9]{1,3}(,[0-9]{3})+", text) else text
+def config_value(name: str, typed: str) -> str:
+    """Return a config's value with a duration or size as a number, or raise InputError."""
+    try:
+        return config_text(name, typed.strip())
+    except ValueError as error:
+        raise InputError(f"{error}.") from None
 
 
 def integer(text: str, what: str, low: int = 0, bits: int = 32) -> int:
@@ -134,6 +136,11 @@ class Visit:
     def number(self, name: str, default: int = 0, low: int = 0, bits: int = 32) -> int:
         text = self.text(name)
         return integer(text, name.replace("_", " ").capitalize(), low, bits) if text else default
+
+    @property
+    def form_id(self) -> str:
+        """The id that the page's address gives its form, or "" if the form needs a new one."""
+        return "" if self.form else self.query.get("form", "")
 
     def choice(self, name: str, *choices: str) -> str:
         """Return a request parameter that must be one of `choices`, by default the first."""

@@ -22,6 +22,22 @@ function patch(old, fresh) {
   before.slice(after.length).forEach((node) => node.remove());
 }
 
+// Patching goes by position, and rows change places. So a link is known by its section and its key or address.
+const linkName = (link) => `${link.closest("section")?.ariaLabel} ${link.dataset.key ?? link.getAttribute("href")}`;
+const linksNamed = (name) => [...byId("content").querySelectorAll("a")].filter((link) => linkName(link) === name);
+
+// The focus follows its link. If that is gone, Enter must not open the link that took its place.
+function update(fresh) {
+  const link = document.activeElement?.closest("#content a");
+  if (!link) return patch(byId("content"), fresh);
+  const [name, title] = [linkName(link), link.closest("section")?.ariaLabel];
+  const index = linksNamed(name).indexOf(link);
+  patch(byId("content"), fresh);
+  const section = title && [...byId("content").querySelectorAll("section[tabindex]")].find((one) => one.ariaLabel === title);
+  const links = linksNamed(name);
+  (links[index] || links[0] || section || byId("main")).focus({ preventScroll: true });
+}
+
 const hasSelection = () => !getSelection().isCollapsed;
 
 // A refresh would also undo what the user types into a form in the live content.
@@ -60,7 +76,7 @@ function addStep(fresh) {
     recordsIn(fresh).replaceWith(recordsIn(document).cloneNode(true));
     fresh.querySelector("tbody").replaceChildren(...rows);
   }
-  patch(byId("content"), fresh);
+  update(fresh);
 }
 
 // The server keeps nothing between the steps, so closing the page ends its search.
@@ -92,7 +108,7 @@ async function refresh() {
   try {
     const fresh = await contentAt(location.href);
     if (isHeld()) return;
-    patch(byId("content"), fresh);
+    update(fresh);
     updatedAt = new Date();
   } catch {
     problem = `The broker is not responding. This page is from ${updatedAt.toLocaleTimeString()}. Retrying…`;
@@ -127,7 +143,15 @@ addEventListener("click", (event) => {
   }
 });
 
+// Back must bring the same form again; see submissions.py. Links have its id already, but a bookmark does not.
+function keepFormId(form) {
+  const address = new URL(location);
+  address.searchParams.set("form", form.elements.submission.value);
+  history.replaceState(null, "", address);
+}
+
 addEventListener("DOMContentLoaded", () => {
+  if (byId("produce")) keepFormId(byId("produce"));
   byId("theme").addEventListener("click", () => {
     const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
     root.dataset.theme = (root.dataset.theme || system) === "dark" ? "light" : "dark";
