@@ -17,8 +17,8 @@ def run(broker, *arguments, code=0, given=None):
     return done
 
 
-def consume(broker, topic, *options):
-    return run(broker, "consume", topic, "--from-beginning", "--exit-at-end", *options)
+def consume(broker, topic, *options, code=0):
+    return run(broker, "consume", topic, "--from-beginning", "--exit-at-end", *options, code=code)
 
 
 def written(broker, records, *, in_one_batch=False):

@@ -53,7 +53,7 @@ def test_the_hints_lead_to_a_match_and_then_stop(kafka, broker, window, name):
     for use in (("--key", name), ("-f", "{key}")):
         assert advice(consume(broker, topic, *use)) == [" ".join(chosen), registry[0]]
         assert advice(consume(broker, topic, *use, *chosen)) == [registry[0]]
-        done = consume(broker, topic, *use, *registry)
+        done = consume(broker, topic, *use, *registry, code=int("--key" in use))  # the key is not decoded
         assert (advice(done), ":long" in done.stderr) == ([" ".join(chosen)], False)
     done = consume(broker, topic, "--key", name, "-f", "{key}", *chosen, *registry)
     assert (done.stdout, "add --" in done.stderr) == (f'"{name}"{WINDOWS[window][1]}', False)

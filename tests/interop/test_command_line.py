@@ -276,7 +276,7 @@ def test_an_argument_that_the_protocol_cannot_encode_fails_with_a_one_line_error
     assert message.startswith(b"barnabas: invalid argument: ")
 
 
-def test_produce_reports_how_many_records_were_acknowledged_when_one_is_refused(run: Run, topic: str) -> None:
+def test_produce_reports_which_lines_were_sent_before_one_that_is_too_large(run: Run, topic: str) -> None:
     done = run("produce", topic, "-p", "0", stdin=b"a\n" + b"x" * 2_000_000, code=1)
-    assert b"MESSAGE_TOO_LARGE" in done.stderr
-    assert b"acknowledged despite the error: 1" in done.stderr
+    assert b"too large for the topic's max.message.bytes" in done.stderr
+    assert b"Line 1 was sent, so continue with line 2" in done.stderr

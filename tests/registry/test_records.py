@@ -139,6 +139,7 @@ def test_a_protobuf_message_nested_after_a_map_is_shown_raw_without_the_map_entr
     assert "is shown raw: it is M.Paid with --map-entries counted" in run(kafka, "consume nested").stderr
     line = run(kafka, "consume nested --map-entries skipped -o json").stdout
     assert json.loads(line).items() >= {"value": {"b": 1}, "value_message": "M.Refunded"}.items()
+    line = json.dumps(json.loads(line) | {"value_stored": None}) + "\n"  # so that it is encoded again
     assert run(kafka, "produce nested --input json", line * 2).stderr.count("--map-entries skipped") == 1
     with pytest.warns(UserWarning, match="as Python's serializer writes it"):
         assert kafka.schemas.values("nested") == [{"a": 1}, {"b": 1}, {"b": 1}]
@@ -158,7 +159,8 @@ def test_what_cannot_be_decoded_is_shown_raw_with_the_reason(kafka):
         True,
     ]
     assert (done.exit_code, done.stderr.count("is shown raw")) == (0, 2)
-    assert "was not decoded" in run(kafka, "produce mixed --input json", json.dumps(lines[1])).stderr
+    converting = "produce mixed --input json --value-subject mixed-value"
+    assert "was not decoded" in run(kafka, converting, json.dumps(lines[1])).stderr
     with reserved_port() as port:
         done = run(kafka, "consume mixed", url=f"http://user:secret@127.0.0.1:{port}")
     assert (done.exit_code, done.stdout_bytes.endswith(good + b"\n")) == (0, True)

@@ -113,7 +113,7 @@ def test_a_schema_with_a_reference_and_a_subject_with_odd_characters(run, name, 
     assert f"reference Order: {name}/é ?#, version 1" in run(f"schemas show {name}").stderr
 
 
-def test_delete_needs_the_name_and_keeps_records_readable_unless_it_is_permanent(run, name, tmp_path):
+def test_delete_needs_the_name_and_keeps_records_readable_unless_it_is_permanent(kafka, run, name, tmp_path):
     subject = f"{name}-value"
     for kind in ("int", "long"):
         (tmp_path / "own.avsc").write_text(json.dumps(order(**{name: kind})))
@@ -124,7 +124,7 @@ def test_delete_needs_the_name_and_keeps_records_readable_unless_it_is_permanent
     assert (
         run(f"schemas delete {subject} 1 --confirm {subject}").stdout == f"deleted version 1 of {subject}\n"
     )
-    consume = f"consume {name} --from-beginning --exit-at-end"
+    consume = f"consume {name} --from-beginning --exit-at-end --schema-registry {kafka.schema_registry_url}"
     assert run(consume).stdout == f'{{"{name}":1}}\n' * 2
     done = run(f"schemas delete {subject} --permanent --confirm {subject} -o json")
     assert json.loads(done.stdout)["versions"] == [1, 2]

@@ -29,14 +29,17 @@ from barnabas.cli.options import (
 from barnabas.cli.output import print_notice, print_warning
 from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
-from barnabas.cli.record_display import Render, for_terminal, with_format_hints, with_transaction_warnings
+from barnabas.cli.record_decoder import PartDecoder, chosen_decoder
+from barnabas.cli.record_display import (
+    Render,
+    for_terminal,
+    with_format_hints,
+    with_line_break_warning,
+    with_transaction_warnings,
+)
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import (
-    PartDecoder,
-    chosen_decoder,
-    decoding_options,
-)
+from barnabas.cli.schema_options import decoding_options, is_registry_implied
 from barnabas.cli.search import Search, how_to_go_on, search_options
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
@@ -295,6 +298,8 @@ def command(
         before_time_ms=before_time,
         search=search,
     )
+    if search is not None:
+        search.check_complete()
 
 
 def _renderer(
@@ -303,6 +308,10 @@ def _renderer(
     """Return the function that decodes and formats a record, and suggests formats for what it shows raw."""
     if as_text is not None and sys.stdout.isatty():
         as_text = for_terminal(as_text)
+    elif as_text is not None and template is None:
+        as_text = with_line_break_warning(as_text)
+    if decoder is not None and is_registry_implied() and not sys.stdout.isatty():
+        decoder = decoder.without_schemas()  # a variable or a file must not change what a copy stores
     render = decoder.renderer(as_text) if decoder else as_text or record_to_json
     if as_text is not None and "{transaction}" not in (template or ""):
         render = with_transaction_warnings(render)
@@ -329,8 +338,7 @@ def _search(
     *,
     quiet: bool,
 ) -> Search:
-    probes = decoder.probes if decoder else {}
-    return Search(_completed(wanted, decoder, from_ms), before_ms, quiet=quiet, decoders=probes)
+    return Search(_completed(wanted, decoder, from_ms), before_ms, quiet=quiet, decoder=decoder)
 
 
 def _completed(wanted: RecordFilter, decoder: PartDecoder | None, from_time_ms: int | None) -> RecordFilter:

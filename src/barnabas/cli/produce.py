@@ -5,10 +5,7 @@ a keyboard or a slow pipe are delivered immediately.
 """
 
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from typing import IO, Any
 
 import click
@@ -24,18 +21,15 @@ from barnabas.cli.options import (
     output_option,
     partitioner_option,
 )
-from barnabas.cli.output import print_json, print_notice, print_warning
+from barnabas.cli.output import print_json, print_warning
 from barnabas.cli.produce_input import RecordInput
 from barnabas.cli.progress import Progress
-from barnabas.cli.record_text import (
-    InputRecord,
-    LineFormat,
-    unescape_bytes,
-)
+from barnabas.cli.record_encoder import Encoder
+from barnabas.cli.record_text import LineFormat, unescape_bytes
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import Encoder, encoding_options
+from barnabas.cli.schema_options import encoding_options
+from barnabas.cli.topic_limits import TopicLimits
 from barnabas.client import configs
-from barnabas.client.errors import ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Producer
 from barnabas.protocol.compression import Codec
 
@@ -129,7 +123,7 @@ class Delivered:
     default=DEFAULT_BATCH_BYTES,
     show_default=True,
     metavar="N",
-    help="Uncompressed size at which a batch is sent.",
+    help="Uncompressed size at which a batch is sent. The topic's max.message.bytes can lower it.",
 )
 @click.option(
     "--linger",
@@ -194,39 +188,37 @@ def command(
     fixed_headers = tuple((name, content.encode("utf-8", "surrogateescape")) for name, content in headers)
     progress = Progress("produced", quiet=quiet or output == "json")
     delivered, encoder = Delivered(), Encoder(topic, timeout, schema_options)
-    with connect(bootstrap_server, timeout) as cluster, _reporting_delivery(delivered):
+    with connect(bootstrap_server, timeout) as cluster:
+        info, compression = cluster.topic(topic, create=create), Codec[codec.upper()]
+        limits = TopicLimits(configs.topic_values(cluster, topic), compression)
         producer = Producer(
             cluster,
-            cluster.topic(topic, create=create),
+            info,
             acks=_ACKS[acks],
-            codec=Codec[codec.upper()],
+            codec=compression,
             idempotent=idempotent,
-            batch_bytes=batch_bytes,
+            batch_bytes=min(batch_bytes, limits.batch_bytes_max),
             on_delivered=delivered.add,
             partitioner=partitioner,
         )
         _check_partition(partition, producer.partitions)
-        count = None if repartition or partition is not None else producer.partitions
-        source = RecordInput(file, input_format, delimiter, line_format, encoder, key, count, linger)
-        source.check_file(partial(configs.topic_values, cluster, topic), is_compressed=codec != "none")
-        with source.naming_what_was_sent():
-            _produce(producer, source.records(), partition, fixed_headers, progress)
+        source = RecordInput(
+            file=file,
+            input_format=input_format,
+            delimiter=delimiter,
+            line_format=line_format,
+            encoder=encoder,
+            key=key,
+            headers=fixed_headers,
+            partitions=None if repartition or partition is not None else producer.partitions,
+            limits=limits,
+            linger_ms=linger,
+        )
+        source.check_file()
+        with source.naming_what_was_sent(producer):
+            _produce(producer, source, partition, progress)
     if output == "json":
         print_json(_summary(topic, progress, delivered))
-
-
-@contextmanager
-def _reporting_delivery(delivered: Delivered) -> Iterator[None]:
-    """On a client error in the block, print how many records were acknowledged, and re-raise.
-
-    Batches are pipelined, so the error cannot be traced to a line of the input.
-    """
-    try:
-        yield
-    except ClientError:
-        if count := sum(partition["records"] for partition in delivered.partitions.values()):
-            print_notice(f"records acknowledged despite the error: {count}")
-        raise
 
 
 def _summary(topic: str, progress: Progress, delivered: Delivered) -> dict[str, Any]:
@@ -239,15 +231,9 @@ def _summary(topic: str, progress: Progress, delivered: Delivered) -> dict[str, 
     }
 
 
-def _produce(
-    producer: Producer,
-    records: Iterator[InputRecord | None],
-    partition: int | None,
-    fixed_headers: tuple[tuple[str, bytes | None], ...],
-    progress: Progress,
-) -> None:
+def _produce(producer: Producer, source: RecordInput, partition: int | None, progress: Progress) -> None:
     try:
-        for record in records:
+        for record in source.records():
             if record is None:
                 producer.flush()
                 continue
@@ -257,14 +243,17 @@ def _produce(
                 timestamp_ms=time.time_ns() // 1_000_000
                 if record.timestamp_ms is None
                 else record.timestamp_ms,
-                headers=record.headers + fixed_headers,
+                headers=record.headers,
                 partition=record.partition if partition is None else partition,
+                tag=source.number,
             )
             progress.add(len(record.key or b"") + len(record.value or b""))
     finally:
-        # Records that were already read are sent even after invalid input or an interrupt.
-        producer.flush()
-        progress.finish()
+        try:
+            # Records that were already read are sent even after invalid input or an interrupt.
+            producer.flush()
+        finally:
+            progress.finish()
 
 
 def _check_partition(partition: int | None, partitions: int) -> None:

@@ -5,25 +5,29 @@ A regular file is read twice, so that none of it is sent unless all of it is val
 
 import os
 import stat
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import IO
 
+from barnabas.cli.delivery_report import delivery_report
 from barnabas.cli.options import file_name
-from barnabas.cli.output import warn_once
+from barnabas.cli.output import print_notice, warn_once
+from barnabas.cli.record_encoder import Encoder
 from barnabas.cli.record_text import (
     RECORD_BYTES_MAX,
     DelimitedReader,
+    Headers,
     InputError,
     InputRecord,
     LineFormat,
     record_from_json,
 )
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import Encoder
 from barnabas.cli.text_lines import TextLines
-from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.cli.topic_limits import TopicLimits
+from barnabas.client.errors import ClientError
+from barnabas.client.producer import Producer
 from barnabas.system.file_calls import has_input
 from barnabas.system.whole_file import read_whole
 
@@ -33,14 +37,16 @@ _PAUSE = None
 """Marks a pause in the input, in the stream of records."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class RecordInput:
     """The input, and the options for reading it.
 
     Attributes:
         input_format: "lines", "json" or "whole".
         key: the key of every record, or None to take keys from the input.
+        headers: added to every record.
         partitions: the topic's partition count; None ignores the partitions that the input names.
+        number: that of the line or record that is being read.
     """
 
     file: IO[bytes]
@@ -49,60 +55,72 @@ class RecordInput:
     line_format: LineFormat
     encoder: Encoder
     key: bytes | None
+    headers: Headers
     partitions: int | None
+    limits: TopicLimits
     linger_ms: float
+    number: int = 1
+    _last_number: int = 0  # of the last record that was yielded
     _warn: Callable[[str], None] = field(default_factory=warn_once)
-    _number: int = 1  # of the line or record that is being read
 
     def records(self) -> Iterator[InputRecord | None]:
         """Yield the records, and None where the input pauses. Raises InputError."""
-        encoder, key, is_json = self.encoder, self.key, self.input_format == "json"
+        encoder, is_json = self.encoder, self.input_format == "json"
         line_format = self.line_format if self.input_format == "lines" else LineFormat()
-        self._number, keeps_schemas = 1, encoder.keeps_schemas
+        self.number, self._last_number = 1, 0
         for piece in self._pieces():
             if piece is None:
                 yield _PAUSE
                 continue
             if is_json:
                 if piece.strip():
-                    record = record_from_json(piece, self._warn, encoder.parts, keeps_schemas=keeps_schemas)
-                    yield encoder.encode(_with_key(_with_partition(record, self.partitions), key))
+                    record = record_from_json(piece, self._warn, encoder.parts)
+                    yield self._completed(_with_partition(record, self.partitions))
             elif not line_format.is_blank(piece) and (piece.strip() or not encoder.parts):
-                yield encoder.encode(_with_key(line_format.parse(piece), key))
-            self._number += 1
+                yield self._completed(line_format.parse(piece))
+            self.number += 1
 
-    def check_file(self, topic_config: Callable[[], Mapping[str, str]], *, is_compressed: bool) -> None:
+    def _completed(self, record: InputRecord) -> InputRecord:
+        record = self.encoder.encode(_with_key(record, self.key))
+        if self.headers:
+            record = replace(record, headers=record.headers + self.headers)
+        self.limits.check(record)
+        self._last_number = self.number
+        return record
+
+    def check_file(self) -> None:
         """Raise CommandFailed if the input is a regular file that cannot be sent whole."""
         if self.input_format == "whole" or not _is_regular_file(self.file):
             return
-        start, largest_bytes = os.lseek(self.file.fileno(), 0, os.SEEK_CUR), 0
-        config = topic_config()
-        needs_keys = "compact" in config.get("cleanup.policy", "")
+        start = os.lseek(self.file.fileno(), 0, os.SEEK_CUR)
         try:
-            for record in filter(None, self.records()):
-                if needs_keys and record.key is None:
-                    raise InputError("the record has no key, and a compacted topic needs one")
-                largest_bytes = max(largest_bytes, len(record.key or b"") + len(record.value or b""))
+            for _ in self.records():
+                pass
         except InputError as error:
             raise self._failure(error, _NOTHING_SENT) from error
-        limit = int(config.get("max.message.bytes", 0))
-        if limit and not is_compressed and largest_bytes + HEADER_BYTES > limit:
-            raise CommandFailed(
-                f"the file has a record of {largest_bytes:,} bytes, too large for the topic's "
-                f"max.message.bytes of {limit:,}; raise that, or compress with --codec. {_NOTHING_SENT}"
-            )
         os.lseek(self.file.fileno(), start, os.SEEK_SET)
 
     @contextmanager
-    def naming_what_was_sent(self) -> Iterator[None]:
-        """Turn an InputError into CommandFailed. The block must have sent all records before it."""
+    def naming_what_was_sent(self, producer: Producer) -> Iterator[None]:
+        """Add to an error where the input can be resumed.
+
+        The block must tag each record with its `number`, and send all records before an InputError.
+        """
+        unit = self._unit
         try:
             yield
         except InputError as error:
-            unit, number = self._unit, self._number
+            number = self.number
             before = f"{unit} 1 was" if number == 2 else f"{unit}s 1 to {number - 1} were"
             sent = f"{before.capitalize()} sent, so continue with {unit} {number}"
             raise self._failure(error, _NOTHING_SENT if number == 1 else sent) from error
+        except ClientError:
+            if tags := producer.refused_tags:
+                batch = "the batch that starts with " if len(tags) > 1 else ""
+                print_notice(f"the broker refused {batch}{unit} {tags[0]}")
+            for text in delivery_report(producer.abandon(), self._last_number, unit):
+                print_notice(text)
+            raise
 
     @property
     def _has_lines(self) -> bool:
@@ -114,7 +132,7 @@ class RecordInput:
 
     def _failure(self, error: InputError, sent: str) -> CommandFailed:
         source = f"{path}: " if (path := file_name(self.file)) else ""
-        return CommandFailed(f"{source}{self._unit} {self._number}: {str(error).rstrip('.')}. {sent}")
+        return CommandFailed(f"{source}{self._unit} {self.number}: {str(error).rstrip('.')}. {sent}")
 
     def _pieces(self) -> Iterator[bytes | None]:
         """Yield lines of text, or the exact bytes between delimiters, and _PAUSE when the input pauses."""

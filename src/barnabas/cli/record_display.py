@@ -55,6 +55,23 @@ def with_transaction_warnings(render: Render) -> Render:
     return warning
 
 
+def with_line_break_warning(render: Render) -> Render:
+    """Return `render`, which also warns once that a binary value does not fit on one line."""
+    has_warned = False
+
+    def warning(record: ConsumedRecord) -> bytes:
+        nonlocal has_warned
+        if record.value and not record.value[0] and not has_warned and b"\n" in record.value:
+            has_warned = True
+            print_warning(
+                f"the binary value at {record.topic}-{record.partition} offset {record.offset} contains a "
+                "line feed, so a reader of lines would split it; for a copy, use --output json"
+            )
+        return render(record)
+
+    return warning
+
+
 def for_terminal(render: Render) -> Render:
     """Return `render` with binary data escaped, because a terminal hides zero bytes and garbles others."""
 

@@ -8,12 +8,14 @@ import base64
 import binascii
 import json
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from types import MappingProxyType
 from typing import Any
 
 from barnabas.base.time_text import parse_time_ms
+from barnabas.cli.record_origin import Origin, read_stored_note
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.key_formats import KEY_FORMATS
 from barnabas.client.number_formats import NUMBER_FORMATS
@@ -24,11 +26,12 @@ RECORD_BYTES_MAX = 256 * 1024 * 1024
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _JSON_FIELDS = {"topic", "partition", "offset", "timestamp_ms", "timestamp_type", "key", "value", "headers"}
-_JSON_FIELDS |= {"key_window"} | {
-    f"{part}_{note}"
-    for part in ("key", "value")
-    for note in ("schema_id", "error", "message", "encoded_null", "format")
-}
+_NOTES = ("schema_id", "schema_fingerprint", "stored", "error", "message", "encoded_null", "format")
+_NOTE_FIELDS = {f"{part}_{note}" for part in ("key", "value") for note in _NOTES}
+_JSON_FIELDS |= {"key_window"} | _NOTE_FIELDS
+_SECONDS = range(10**9, 10**10)
+"""As seconds these are the years 2001 to 2286, and as milliseconds the first months of 1970."""
+
 _WHOLE_LINES = "use --input lines to store each whole line as the value"
 _ONE_PER_LINE = "each line must hold one object (convert with jq -c . or, for an array, jq -c '.[]')"
 _decode_at = json.JSONDecoder().raw_decode
@@ -67,8 +70,8 @@ class InputRecord:
     key_window: bytes = b""
     """The window of Kafka Streams to append to the key, once that is encoded."""
 
-    schema_ids: tuple[tuple[str, int], ...] = ()
-    """The parts that `consume` has decoded, each with the id of the schema to encode it with again."""
+    origins: Mapping[str, Origin] = MappingProxyType({})
+    """For the "key" and "value" that `consume` wrote, if they could be decoded or encoded."""
 
 
 class InputError(ValueError):
@@ -181,20 +184,15 @@ def bytes_from_json(content: Any) -> bytes | None:
 
 
 def record_from_json(
-    line: bytes,
-    warn: Callable[[str], None] | None = None,
-    as_json: Sequence[str] = (),
-    *,
-    keeps_schemas: bool = False,
+    line: bytes, warn: Callable[[str], None] | None = None, as_json: Sequence[str] = ()
 ) -> InputRecord:
-    """Parse a JSON line into a record. `value` is required; topic and offset are ignored.
+    """Parse a JSON line into a record. `value` is required.
 
     A key or value that is an object, array, number or boolean is stored as its JSON text.
 
     Args:
-        warn: called for unknown fields, and for decoded data that is stored as JSON.
+        warn: called for unknown fields.
         as_json: the fields ("key", "value") to store as JSON text even if they are strings.
-        keeps_schemas: also treat the other decoded fields so, and note their schema ids.
     Raises:
         InputError: not such a line.
     """
@@ -211,23 +209,21 @@ def record_from_json(
             )
         if warn is not None and (unknown := document.keys() - _JSON_FIELDS):
             warn(f"ignoring the fields {', '.join(sorted(unknown))}; {_WHOLE_LINES}")
-        schema_ids = _schema_ids(document, as_json) if keeps_schemas else {}
-        as_json = (*as_json, *schema_ids)
-        for name in ("key", "value"):
-            if name in as_json and f"{name}_error" in document:
-                raise InputError(f"its {name} was not decoded, so it cannot be encoded")
-            if warn is not None and name not in as_json and f"{name}_schema_id" in document:
-                warn(f"decoded {name}s are stored as JSON; use --schema-registry and --{name}-subject")
+        origins = {}
+        if as_json or not _NOTE_FIELDS.isdisjoint(document):
+            found = {name: _origin(document, name, text) for name in ("key", "value")}
+            origins = {name: origin for name, origin in found.items() if origin is not None}
+            as_json = (*as_json, *(name for name, origin in origins.items() if origin.is_decoded))
         return InputRecord(
             key=_content(document, "key", text, as_json),
             value=_content(document, "value", text, as_json),
             headers=_headers_from_json(document.get("headers") or []),
             partition=_integer(document, "partition"),
-            timestamp_ms=_integer(document, "timestamp_ms"),
+            timestamp_ms=_timestamp(document),
             key_message=str(document.get("key_message") or "") or None,
             value_message=str(document.get("value_message") or "") or None,
             key_window=_key_window(document),
-            schema_ids=tuple(schema_ids.items()),
+            origins=origins,
         )
     except json.JSONDecodeError as error:
         hint = f"; {_ONE_PER_LINE}" if error.pos >= len(error.doc) or error.msg == "Extra data" else ""
@@ -240,9 +236,42 @@ def record_from_json(
         raise InputError(str(error)) from None
 
 
-def _schema_ids(document: dict[str, Any], left_out: Sequence[str]) -> dict[str, int]:
-    ids = {name: _integer(document, f"{name}_schema_id") for name in ("key", "value") if name not in left_out}
-    return {name: number for name, number in ids.items() if number is not None}
+def _origin(document: dict[str, Any], name: str, text: str) -> Origin | None:
+    """Return what the line says about its "key" or "value", or None unless `consume` wrote that."""
+    schema_id, stored, is_edited = _integer(document, f"{name}_schema_id"), None, False
+    is_decoded = schema_id is not None or document.get(f"{name}_stored") is not None
+    has_error = f"{name}_error" in document
+    if name not in document:
+        return None
+    if is_decoded:
+        stored, is_edited = read_stored_note(name, dict(_field_texts(text))[name], document)
+    elif (has_error or "offset" in document) and (_is_bytes(document[name]) or f"{name}_format" in document):
+        stored = _content(document, name, text, ())
+    else:
+        return None
+    return Origin(
+        topic=str(document.get("topic") or "") or None,
+        stored=stored,
+        is_decoded=is_decoded,
+        is_edited=is_edited,
+        has_error=has_error,
+        schema_id=schema_id,
+        fingerprint=str(document.get(f"{name}_schema_fingerprint") or "") or None,
+    )
+
+
+def _is_bytes(content: Any) -> bool:
+    return isinstance(content, str) or (isinstance(content, dict) and list(content) == ["base64"])
+
+
+def _timestamp(document: dict[str, Any]) -> int | None:
+    timestamp_ms = _integer(document, "timestamp_ms")
+    if timestamp_ms is not None and timestamp_ms in _SECONDS and "timestamp_type" not in document:
+        raise InputError(
+            f'"timestamp_ms" is {timestamp_text(timestamp_ms)}, so it looks like seconds; multiply it by '
+            '1000, or add "timestamp_type": "CreateTime" to store that time'
+        )
+    return timestamp_ms
 
 
 def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:
@@ -253,10 +282,9 @@ def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[s
             raise InputError(f'"{name}_format" must be one of {", ".join(known)}')
         if (number := KEY_FORMATS[format_name].number) is not None:
             return number.encode(dict(_field_texts(text))[name])
-    is_bytes = isinstance(content, str) or (isinstance(content, dict) and list(content) == ["base64"])
     if content is None and name in as_json and document.get(f"{name}_encoded_null") is True:
         return b"null"  # an encoded null, which is no tombstone
-    if content is None or (is_bytes and name not in as_json):
+    if content is None or (_is_bytes(content) and name not in as_json):
         return bytes_from_json(content)
     # Encoding it again would round numbers and reformat the user's text.
     return dict(_field_texts(text))[name].encode()

@@ -10,9 +10,11 @@ import click
 from barnabas.cli.options import ParamType
 from barnabas.cli.output import print_notice
 from barnabas.cli.progress import SearchProgress
+from barnabas.cli.record_decoder import PartDecoder
 from barnabas.cli.record_display import format_hint
+from barnabas.cli.root import CommandFailed
 from barnabas.client.consumer import ConsumedRecord, part_of
-from barnabas.client.key_formats import Decodes, KeyFormat, likely_formats
+from barnabas.client.key_formats import KeyFormat, likely_formats
 from barnabas.client.record_filter import RecordFilter
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.protocol.records import first_key_and_value
@@ -79,7 +81,7 @@ class Search:
     """Applies a filter to a consumer's batches and records, and counts those that it rejects.
 
     Args:
-        decoders: a test for each "key" or "value" that already has a decoder.
+        decoder: the one with which `wanted` decodes records.
 
     Attributes:
         ends: the offset at which the search stops in each partition, unless it follows the topic.
@@ -91,11 +93,12 @@ class Search:
         before_time_ms: int | None,
         *,
         quiet: bool,
-        decoders: Mapping[str, Decodes] | None = None,
+        decoder: PartDecoder | None = None,
     ) -> None:
         self._wanted = wanted if before_time_ms is None else replace(wanted, before_time_ms=before_time_ms)
         self._quiet = quiet
-        self._decoders = decoders or {}
+        self._decoder, self._decoders = decoder, decoder.probes if decoder else {}
+        self._undecoded = 0
         self._samples = 0.0
         self._guessed: set[tuple[str, str]] = set()
         self._hints: dict[str, None] = {}
@@ -123,10 +126,21 @@ class Search:
         return True
 
     def rejects(self, record: ConsumedRecord) -> bool:
+        failures = self._decoder.failures if self._decoder else 0
         if self._wanted.matches(record):
             return False
+        if self._decoder and self._decoder.failures > failures:
+            self._undecoded += 1
         self.progress.add_misses(1)
         return True
+
+    def check_complete(self) -> None:
+        """Raise CommandFailed if records that were passed over may match."""
+        if self._undecoded:
+            raise CommandFailed(
+                f"the search is incomplete: {self._undecoded:,} of the records could not be decoded, and may "
+                "match; the warnings above give the cause"
+            )
 
     def _sample(self, key: bytes | None, value: bytes | None) -> None:
         parts = {"key": key, "value": value}

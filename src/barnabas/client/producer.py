@@ -8,6 +8,7 @@ broker would not help a command that reads from one pipe.
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from barnabas.base.errors import ErrorCode
@@ -38,19 +39,35 @@ Headers = Sequence[tuple[str, bytes | None]]
 
 @dataclass(slots=True, kw_only=True)
 class PendingBatch:
-    """A sealed batch that is not acknowledged yet."""
+    """A sealed batch that is not acknowledged yet.
+
+    Attributes:
+        tags: the number that the caller gave each record.
+        may_be_stored: an attempt to send it has had no response, or one that leaves its outcome open.
+    """
 
     partition: int
     records: bytes
     count: int
+    tags: list[int] = field(default_factory=list)
     tries: int = 0
+    may_be_stored: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
 class _Partition:
     builder: BatchBuilder | None = None
+    tags: list[int] = field(default_factory=list)
     next_sequence: int = 0
     ready: deque[PendingBatch] = field(default_factory=deque)
+
+
+def record_bytes_bound(key: bytes | None, value: bytes | None, headers: Headers) -> int:
+    """Return an upper bound of a record's size in a batch."""
+    size = _RECORD_OVERHEAD_BYTES + len(key or b"") + len(value or b"")
+    for name, content in headers:
+        size += _RECORD_OVERHEAD_BYTES + len(name) * _UTF8_BYTES_MAX + len(content or b"")
+    return size
 
 
 class Accumulator:
@@ -85,17 +102,23 @@ class Accumulator:
         return partition_of(key, len(self._partitions), self._partitioner)
 
     def add(
-        self, partition: int, timestamp_ms: int, key: bytes | None, value: bytes | None, headers: Headers
+        self,
+        partition: int,
+        timestamp_ms: int,
+        key: bytes | None,
+        value: bytes | None,
+        headers: Headers,
+        *,
+        tag: int = 0,
     ) -> None:
         state = self._partitions[partition]
-        size = _RECORD_OVERHEAD_BYTES + len(key or b"") + len(value or b"")
-        for name, content in headers:
-            size += _RECORD_OVERHEAD_BYTES + len(name) * _UTF8_BYTES_MAX + len(content or b"")
+        size = record_bytes_bound(key, value, headers)
         if state.builder is not None and state.builder.size_bytes + size > self._batch_bytes:
             self._seal(partition)
         if state.builder is None:
             state.builder = self._new_builder(state)
         state.builder.append(timestamp=timestamp_ms, key=key, value=value, headers=headers)
+        state.tags.append(tag)
 
     def _new_builder(self, state: _Partition) -> BatchBuilder:
         producer_id, producer_epoch = self._producer
@@ -112,7 +135,8 @@ class Accumulator:
         assert builder is not None
         state.builder = None
         records = builder.build()
-        batch = PendingBatch(partition=partition, records=records, count=len(builder))
+        batch = PendingBatch(partition=partition, records=records, count=len(builder), tags=state.tags)
+        state.tags = []
         state.next_sequence = (state.next_sequence + len(builder)) & _SEQUENCE_MASK
         state.ready.append(batch)
         self.ready_bytes += len(records)
@@ -139,6 +163,11 @@ class Accumulator:
             self._partitions[batch.partition].ready.appendleft(batch)
             self.ready_bytes += len(batch.records)
 
+    def take_all(self) -> list[PendingBatch]:
+        """Remove and return every record that it holds."""
+        self.seal_all()
+        return [batch for number in self.ready_partitions for batch in iter(partial(self.take, number), None)]
+
     @property
     def ready_partitions(self) -> list[int]:
         return [partition for partition, state in enumerate(self._partitions) if state.ready]
@@ -152,6 +181,10 @@ class Producer:
         idempotent: None enables idempotence if acks is -1 and the broker supports InitProducerId.
         on_delivered: called with (partition, base offset or -1, count) for each acknowledged batch.
         identity: a producer id and epoch to use instead of requesting one.
+
+    Attributes:
+        refused_tags: once the broker has refused a batch for good, the tag of the record that it named, or
+            else those of the whole batch. Nothing more is sent then.
     """
 
     def __init__(
@@ -182,6 +215,8 @@ class Producer:
         self._in_flight: dict[int, deque[list[PendingBatch]]] = {}
         self._failed: list[PendingBatch] = []
         self._last_failure: ClientError | None = None
+        self._refusal: BrokerError | None = None
+        self.refused_tags: list[int] = []
         self.delivered = 0
 
     def _producer_id(self, *, required: bool) -> tuple[int, int]:
@@ -210,10 +245,15 @@ class Producer:
         timestamp_ms: int,
         headers: Headers = (),
         partition: int | None = None,
+        tag: int = 0,
     ) -> None:
-        """Add a record, and send any batches that are full. May raise the failure of an earlier record."""
+        """Add a record, and send any batches that are full. May raise the failure of an earlier record.
+
+        Args:
+            tag: identifies the record in `abandon` and `refused_tags`.
+        """
         target = self.accumulator.choose_partition(key) if partition is None else partition
-        self.accumulator.add(target, timestamp_ms, key, value, headers)
+        self.accumulator.add(target, timestamp_ms, key, value, headers, tag=tag)
         if self.accumulator.ready_bytes:
             self._pump()
 
@@ -222,6 +262,13 @@ class Producer:
         self.accumulator.seal_all()
         self._pump()
         self._drain()
+
+    def abandon(self) -> list[PendingBatch]:
+        """After a failure, give up the batches that are not acknowledged, and return them."""
+        for leader in self._in_flight:
+            self._lose_in_flight(leader)
+        failed, self._failed = self._failed, []
+        return failed + self.accumulator.take_all()
 
     def _pump(self) -> None:
         """Send the sealed batches. Waits for responses only at MAX_IN_FLIGHT requests, or after a failure."""
@@ -240,6 +287,8 @@ class Producer:
         delivered = self.delivered
         while True:
             self._await_all()
+            if self._refusal is not None:
+                raise self._refusal
             if not self._failed:
                 if not self.accumulator.ready_partitions:
                     return
@@ -274,6 +323,9 @@ class Producer:
             self._fail_in_flight(leader, error)
             self._failed += batches
             return
+        except ClientError:
+            self.accumulator.put_back(batches)
+            raise
         if self._acks == 0:
             for batch in batches:
                 self._delivered(batch, -1)
@@ -318,6 +370,8 @@ class Producer:
                 if batch is not None:
                     self._handle_result(batch, result)
         if sent:
+            flying.appendleft(list(sent.values()))
+            self._lose_in_flight(leader)
             raise ClientError(f"the broker did not respond for partition {min(sent)} of {self._topic}")
 
     def _handle_result(self, batch: PendingBatch, result: Any) -> None:
@@ -328,10 +382,15 @@ class Producer:
         reasons = [result.error_message, *(one.batch_index_error_message for one in result.record_errors[:1])]
         error = BrokerError(code, f"{self._topic}-{batch.partition}", ": ".join(filter(None, reasons)))
         follows = code in _REQUEUED and (self._failed or batch.tries == 0)
-        if not (error.retriable or follows):
-            raise error
         batch.tries += 1
+        batch.may_be_stored |= error.retriable
         self._failed.append(batch)
+        if not (error.retriable or follows) and self._refusal is None:
+            # It is raised after the other responses, which say what is stored.
+            named = [
+                one.batch_index for one in result.record_errors[:1] if 0 <= one.batch_index < batch.count
+            ]
+            self._refusal, self.refused_tags = error, [batch.tags[index] for index in named] or batch.tags
         if self._last_failure is None or error.retriable:
             self._last_failure = BrokerError(
                 code, f"{self._topic}-{batch.partition}", result.error_message, retriable=True
@@ -341,9 +400,14 @@ class Producer:
         """Drop a lost connection, and mark its batches in flight for resending."""
         self._cluster.drop(leader)
         self._last_failure = error
+        self._lose_in_flight(leader)
+
+    def _lose_in_flight(self, leader: int) -> None:
         flying = self._in_flight[leader]
         while flying:
-            self._failed += flying.popleft()
+            for batch in flying.popleft():
+                batch.may_be_stored = True
+                self._failed.append(batch)
 
     def _delivered(self, batch: PendingBatch, base_offset: int) -> None:
         self.delivered += batch.count

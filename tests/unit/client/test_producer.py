@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.cli.delivery_report import delivery_report
 from barnabas.client.cluster import PartitionInfo, Retry, TopicInfo
-from barnabas.client.errors import BrokerError, ConnectionLostError
+from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.client.producer import Accumulator, PendingBatch, Producer
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import parse_header, parse_records
@@ -227,3 +228,16 @@ def test_batches_put_back_are_taken_first_in_order_and_count_as_ready_bytes() ->
     assert accumulator.ready_bytes == 6
     assert [accumulator.take(0), accumulator.take(0), accumulator.take(0)] == [first, second, third]
     assert accumulator.ready_bytes == 0
+
+
+def test_after_a_lost_connection_the_records_in_flight_may_be_stored() -> None:
+    producer, _ = producer_over(lambda partition, batch: None)
+    producer.send(None, b"sent", timestamp_ms=0, partition=0, tag=1)
+    with pytest.raises(ClientError):
+        producer.flush()
+    producer.accumulator.add(1, 0, None, b"never sent", (), tag=2)
+    assert list(delivery_report(producer.abandon(), 2, "line")) == [
+        "lines that were stored: none",
+        "lines that may have been stored: 1",
+        "no other line was stored",
+    ]

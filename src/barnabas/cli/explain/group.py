@@ -17,8 +17,9 @@ from barnabas.cli.explain.records import with_decoded_records
 from barnabas.cli.group_status import check_option, exit_by
 from barnabas.cli.options import Bootstrap, Duration, GroupName, bootstrap_option, connect, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_table, print_warnings
+from barnabas.cli.record_decoder import chosen_decoder
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import chosen_decoder, decoding_options
+from barnabas.cli.schema_options import decoding_options
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError

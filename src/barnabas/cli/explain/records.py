@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from barnabas.cli.output import print_notice
+from barnabas.cli.record_decoder import PartDecoder
 from barnabas.cli.record_display import format_hint
-from barnabas.cli.schema_options import PartDecoder
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.key_formats import likely_formats

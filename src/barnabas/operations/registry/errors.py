@@ -63,5 +63,9 @@ class DataError(ValueError):
     """A record or a JSON value does not fit its schema."""
 
 
+class LookupFailedError(DataError):
+    """The registry has not said which schema a record's id stands for, or that there is none."""
+
+
 class AmbiguousMessageError(DataError):
     """A Protobuf record's message type depends on which client wrote it."""
