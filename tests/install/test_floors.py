@@ -42,6 +42,7 @@ USES = {
     "pygal": ("console/test_charts.py", ""),
     "pyjwt": ("security/test_parsers.py security/test_sasl.py", "token or jwks or key_sets"),
     "trustme": ("console/test_access.py", "tls_test_broker"),
+    "urllib3": ("security/test_https.py security/test_http_client.py", ""),
     "webencodings": ("unit/test_text_files.py unit/cli/test_text_lines.py", ""),
     "xxhash": ("unit/storage/compaction/test_offset_map.py", ""),
 }

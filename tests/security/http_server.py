@@ -11,7 +11,7 @@ def serving(respond, tls=None):
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
-            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             server.requests.append(self)
             status, text, *headers = respond(self)
             self.send_response_only(status)
@@ -21,7 +21,7 @@ def serving(respond, tls=None):
             with suppress(OSError):
                 self.wfile.write(text.encode())
 
-        do_POST = do_GET  # noqa: N815
+        do_POST = do_PUT = do_DELETE = do_CONNECT = do_GET  # noqa: N815
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.url, server.requests = f"http{'s' if tls else ''}://127.0.0.1:{server.server_port}", []

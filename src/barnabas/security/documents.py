@@ -14,9 +14,9 @@ _TIMEOUT_S: Final = 10
 class StatusError(OSError):
     """The server responded with an HTTP error."""
 
-    def __init__(self, status: int) -> None:
-        super().__init__(f"HTTP status {status}")
-        self.status = status
+    def __init__(self, response: http_client.Response) -> None:
+        super().__init__(response.status_text)
+        self.status = response.status
 
 
 def read_document(
@@ -32,9 +32,7 @@ def read_document(
     Raises:
         OSError: it cannot be read. The text leaves out the URL, which may contain a password.
     """
-    status, content = http_client.send(
-        url, body, headers, timeout_s=_TIMEOUT_S, bytes_max=_BYTES_MAX, tls=tls
-    )
-    if status >= 300:
-        raise StatusError(status)
-    return content
+    response = http_client.send(url, body, headers, timeout_s=_TIMEOUT_S, bytes_max=_BYTES_MAX, tls=tls)
+    if response.status >= 300:
+        raise StatusError(response)
+    return response.content

@@ -19,7 +19,8 @@ from urllib.parse import urlencode
 
 from barnabas.security.documents import StatusError, read_document
 from barnabas.security.errors import AuthenticationError, RetriableLoginError
-from barnabas.security.http_client import UntrustedServerError, basic_login
+from barnabas.security.http_client import TRANSIENT_STATUSES, UntrustedServerError, basic_login
+from barnabas.security.proxies import proxy_for, proxy_note
 from barnabas.system.worker import start_thread
 
 _log = logging.getLogger(__name__)
@@ -31,7 +32,6 @@ _CHECK_S: Final = 1
 _CLOCK_STEP_S: Final = 1
 _BACKOFF_S_MIN: Final = 1
 _BACKOFF_S_MAX: Final = 30
-_BUSY_STATUSES: Final = (408, 429)
 _MALFORMED: Final = (ValueError, LookupError, TypeError, OverflowError, RecursionError)
 
 
@@ -60,12 +60,13 @@ class TokenRequest:
             kind = AuthenticationError if _is_refusal(error) else RetriableLoginError
             raise kind(f"cannot read {self.setting}: {error}") from None
         except _MALFORMED:  # such as a maintenance page
-            raise RetriableLoginError(f"{self.setting} returned no access token") from None
+            note = proxy_note(proxy_for(self.url))
+            raise RetriableLoginError(f"{self.setting} returned no access token{note}") from None
 
 
 def _is_refusal(error: OSError) -> bool:
     if isinstance(error, StatusError):
-        return error.status < 500 and error.status not in _BUSY_STATUSES
+        return error.status not in TRANSIENT_STATUSES
     return isinstance(error, UntrustedServerError)
 
 

@@ -8,7 +8,7 @@ import time
 import warnings
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -46,14 +46,13 @@ def _wait_for_response(port: int) -> None:
     The registry's process starts after the broker. Some registry clients time out after only 5 seconds.
     Without this wait, their first request could fail while the registry is still starting.
     """
-    from http.client import HTTPConnection  # noqa: PLC0415 - slow to import
+    from barnabas.security import http_client  # noqa: PLC0415 - slow to import
 
-    with closing(HTTPConnection(HOST, port, timeout=2 * TIMEOUT_S)) as connection:
-        try:
-            connection.request("GET", "/no-such-route")  # so that the registry sends the broker no request
-            connection.getresponse().read()
-        except OSError as error:
-            raise StartupError(f"the schema registry does not respond: {error}") from None
+    url = f"http://{HOST}:{port}/no-such-route"  # so that the registry sends the broker no request
+    try:
+        http_client.send(url, timeout_s=2 * TIMEOUT_S, bytes_max=1 << 16)
+    except OSError as error:
+        raise StartupError(f"the schema registry does not respond: {error}") from None
 
 
 def no_effect_warnings(ignored: Mapping[str, str], given: Collection[str]) -> list[str]:

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import closing, suppress
+from contextlib import suppress
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
 from importlib import import_module
 from typing import Final
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
+from barnabas.security import http_client
 from barnabas.testing.processes import TIMEOUT_S, now_s
 
 _REFRESH_FACTOR: Final = 0.8
@@ -22,7 +22,7 @@ _REFRESH_FACTOR: Final = 0.8
 
 class _Tokens:
     def __init__(self, url: str, client_id: str, secret: str) -> None:
-        self._url = urlsplit(url)
+        self._url = url
         self._form = {"grant_type": "client_credentials", "client_id": client_id, "client_secret": secret}
         self._token, self._refresh_at_s, self._expires_at_s = "", 0.0, 0.0
 
@@ -33,20 +33,19 @@ class _Tokens:
         if now_s() >= self._refresh_at_s:
             try:
                 self._refresh()
-            except (OSError, HTTPException) as error:
+            except OSError as error:
                 if now_s() >= self._expires_at_s:
-                    raise ConnectionError(f"no token from {self._url.geturl()}: {error}") from None
+                    raise ConnectionError(f"no token from {self._url}: {error}") from None
         return self._token
 
     def _refresh(self) -> None:
         asked_at_s = now_s()
-        with closing(HTTPConnection(self._url.netloc, timeout=TIMEOUT_S)) as connection:
-            headers = {"Content-Type": "application/x-www-form-urlencoded"}
-            connection.request("POST", self._url.path, urlencode(self._form), headers)
-            response = connection.getresponse()
-            if response.status != HTTPStatus.OK:
-                raise OSError(f"HTTP status {response.status}")
-            granted = json.loads(response.read())
+        response = http_client.send(
+            self._url, urlencode(self._form).encode(), timeout_s=TIMEOUT_S, bytes_max=1 << 20, is_direct=True
+        )
+        if response.status != HTTPStatus.OK:
+            raise OSError(response.status_text)
+        granted = json.loads(response.content)
         self._token = granted["access_token"]
         self._refresh_at_s = asked_at_s + _REFRESH_FACTOR * granted["expires_in"]
         self._expires_at_s = asked_at_s + granted["expires_in"]

@@ -25,6 +25,17 @@ from barnabas.system.extras import install_hint
 from barnabas.system.modes import closed_opener
 
 NOT_THE_STORE: Final = "a proxy or another server seems to respond in place of the store"
+_ENDPOINT_VARIABLES: Final = {
+    "s3": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"),
+    "gs": ("GOOGLE_BASE_URL",),
+    "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
+}
+_CLOUD_ENDPOINTS: Final = {
+    "s3": "https://s3.amazonaws.com",
+    "gs": "https://storage.googleapis.com",
+    "az": "https://blob.core.windows.net",
+}
+"""Close enough to the real addresses to tell whether `no_proxy` covers them."""
 
 
 class StoreError(Exception):
@@ -176,6 +187,27 @@ def _summarize(error: Exception) -> tuple[int, str, str]:
     return 0, code, ", ".join(dict.fromkeys([*names, *filter(None, [code])])) or type(error).__name__
 
 
+def _proxy_choice(url: str, options: dict[str, Any]) -> tuple[dict[str, str], str]:
+    """Return the client options that keep requests to loopback from a proxy, and the `proxy_note` for errors.
+
+    obstore follows the environment's proxies by itself, but makes no exception for loopback.
+    """
+    from barnabas.security.proxies import is_this_machine, proxy_for, proxy_note  # noqa: PLC0415 - slow
+
+    scheme = urlsplit(url).scheme
+    named = [options.get("endpoint"), options.get("base_url")]
+    named += map(os.environ.get, _ENDPOINT_VARIABLES.get(scheme, ()))
+    endpoint = next(filter(None, named), _CLOUD_ENDPOINTS.get(scheme, url))
+    try:
+        host = urlsplit(endpoint).hostname or ""
+    except ValueError:  # obstore reports it
+        return {}, ""
+    if not is_this_machine(host):
+        return {}, proxy_note(proxy_for(endpoint))
+    # Only an explicit proxy takes exceptions, and replaces those of the environment. This one is never used.
+    return {"proxy_url": endpoint, "proxy_excludes": "*,0.0.0.0/0,::/0"}, ""
+
+
 class CloudStore:
     """S3, Google Cloud Storage or Azure Blob Storage.
 
@@ -194,6 +226,8 @@ class CloudStore:
         client: Any = {"timeout": timedelta(minutes=5), "read_timeout": timedelta(seconds=60)}
         if options.get("endpoint", options.get("base_url", "")).startswith("http://"):
             client["allow_http"] = True
+        proxy_options, self._proxy_note = _proxy_choice(url, options)
+        client |= proxy_options
         # By default obstore retries for three minutes. Callers retry too, and report the failure meanwhile.
         retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=10)}
         with self._errors(""):
@@ -220,14 +254,15 @@ class CloudStore:
             if code in ("NoSuchBucket", "ContainerNotFound"):
                 raise StoreError(f"the bucket of {self._url} does not exist ({code})") from None
             if refused or status in (401, 403):
-                raise StoreError(f"{self._url} refused the credentials ({code or 'access denied'})") from None
+                reason = f"({code or 'access denied'}){self._proxy_note}"
+                raise StoreError(f"{self._url} refused the credentials {reason}") from None
             if isinstance(error, FileNotFoundError):
                 if code in ("NoSuchKey", "BlobNotFound"):
                     raise MissingObjectError(f"{where} is missing") from None
-                raise StoreError(f"{where}: HTTP status 404 ({code or 'not from the store'})") from None
+                cause = f"HTTP status 404 ({code or 'not from the store'})"
             if isinstance(error, kinds.AlreadyExistsError | kinds.PreconditionError):
                 raise ObjectExistsError(f"{where} already exists") from None
-            raise StoreError(f"{where}: {cause}") from None
+            raise StoreError(f"{where}: {cause}{self._proxy_note}") from None
         except BaseException as error:
             if type(error).__name__ != "PanicException":  # from Rust; it would end the worker thread
                 raise
@@ -260,7 +295,7 @@ class CloudStore:
         # S3 denies access to a missing object if the permission to list has a condition.
         with self._errors(prefix), suppress(FileNotFoundError, self._exceptions.PermissionDeniedError):
             self._store.get(f"{prefix}barnabas-absent")
-            raise StoreError(f"{self._url}: {NOT_THE_STORE}")
+            raise StoreError(f"{self._url}: {NOT_THE_STORE}{self._proxy_note}")
 
     def sizes(self, prefix: str) -> dict[str, int]:
         with self._errors(prefix):

@@ -30,14 +30,14 @@ class Repository:
         """Return a file, reporting progress in bytes, or raise LaunchError."""
         url, headers = self.url_of(path), http_client.basic_login(self.login) if self.login else {}
         try:
-            status, content = http_client.send(
+            response = http_client.send(
                 url, None, headers, timeout_s=60, bytes_max=bytes_max, advance=advance
             )
         except OSError as error:
             raise LaunchError(f"cannot download {url}: {error}") from None
-        if status != 200:
-            raise LaunchError(f"cannot download {url}: HTTP status {status}")
-        return content
+        if response.status != 200:
+            raise LaunchError(f"cannot download {url}: {response.status_text}")
+        return response.content
 
 
 def central_repository() -> Repository:
