@@ -255,7 +255,13 @@ def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
         return
     try:
         trusted = read_trusted(config.truststore)
-        context.load_verify_locations(cadata=trusted if config.is_client else _proper_certificates(trusted))
+        if not config.is_client:
+            context.load_verify_locations(cadata=_proper_certificates(trusted))
+        elif "BEGIN TRUSTED CERTIFICATE" in trusted:  # OpenSSL reads these, with their uses, only from files
+            with private_file(trusted.encode()) as path:
+                context.load_verify_locations(cafile=path)
+        else:
+            context.load_verify_locations(cadata=trusted)
     except TlsConfigError:
         raise
     except (ssl.SSLError, ValueError) as error:

@@ -21,10 +21,11 @@ STORE_BYTES_MAX = 16 * 1024 * 1024
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _ASN1_SEQUENCE = b"\x30"
 _PEM_LINE_CHARS = 64
-_PEM_BLOCK = r"(#[# \t]*)?-----BEGIN ([A-Z0-9 ]+)-----([^-]*(?:-(?!----)[^-]*)*)(-----END \2-----)?"
+_PEM_BLOCK = r"-----BEGIN ([A-Z0-9 ]+)-----([^-]*(?:-(?!----)[^-]*)*)(-----END \1-----)?"
 _PEM_HEADER = r"(?a)(Proc-Type|DEK-Info): *([\w,-]+)"
 _KEY_LABEL = "PRIVATE KEY-----"
-_CERTIFICATE_BEGIN = "-----BEGIN CERTIFICATE-----"
+_CERTIFICATE_BEGIN = "-----BEGIN (X509 |TRUSTED )?CERTIFICATE-----"
+_USED_LABELS = ("PRIVATE KEY", "CERTIFICATE", "CRL")
 _ENCRYPTED = ("BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED")
 
 
@@ -40,7 +41,14 @@ def read_key(store: StoreConfig, key_password: str | None) -> KeyPem:
     if store.type.upper() == "PEM":
         text = _pem_text(store)
         _check_key_pair(store, text, store, text, key_password)
-        return KeyPem(_rewrap_pem(text, store), key_password)
+        if (
+            "BEGIN TRUSTED CERTIFICATE" in (text := _rewrap_pem(text, store))
+            and "BEGIN CERTIFICATE" not in text
+        ):
+            raise TlsConfigError(
+                f"{_describe(store)} holds a TRUSTED CERTIFICATE; convert it with openssl x509"
+            )
+        return KeyPem(text, key_password)
     _, found = _read_pkcs12(store)
     if found.key is None:
         raise TlsConfigError(f"{_describe(store)} holds no private key")
@@ -66,7 +74,7 @@ def _check_key_pair(
 ) -> None:
     if _KEY_LABEL not in key_text:
         raise TlsConfigError(f"{_describe(key)} holds no private key in PEM")
-    if _CERTIFICATE_BEGIN not in chain_text:
+    if not re.search(_CERTIFICATE_BEGIN, chain_text):
         raise TlsConfigError(f"{_describe(chain)} holds no certificate in PEM")
     if key_password is None and any(mark in key_text for mark in _ENCRYPTED):
         raise TlsConfigError(f"the private key in {_describe(key)} is encrypted: set ssl.key.password")
@@ -75,7 +83,7 @@ def _check_key_pair(
 def read_trusted(store: StoreConfig) -> str:
     """Return a trust store's certificates. Raise TlsConfigError if it is unreadable or empty."""
     text = _rewrap_pem(_pem_text(store), store) if store.type.upper() == "PEM" else _trusted_pkcs12(store)
-    if _CERTIFICATE_BEGIN not in text:
+    if not re.search(_CERTIFICATE_BEGIN, text):
         raise TlsConfigError(f"{_describe(store)} holds no certificate")
     return text
 
@@ -96,20 +104,29 @@ def _pem_text(store: StoreConfig) -> str:
 
 
 def _rewrap_pem(text: str, store: StoreConfig) -> str:
-    """Return only the PEM blocks, rewrapped for OpenSSL: a properties file may join their lines."""
-    found = []
+    """Return only the keys, certificates and CRLs, rewrapped for OpenSSL: a properties file may join lines.
+
+    OpenSSL takes a BEGIN marker after other text on its line for a comment, so there it may lead nowhere.
+    """
+    found, previous_end = [], 0
     for block in re.finditer(_PEM_BLOCK, text):
-        is_commented_out, label, body, end = block.groups()
-        if is_commented_out:
+        label, body, end = block.groups()
+        lead = re.split("[\r\n]", text[previous_end : block.start()])[-1].strip()
+        previous_end = block.end()
+        is_commented_out = lead.endswith("#") or (lead and body.split()[-1:] == [lead])
+        if is_commented_out or not label.endswith(_USED_LABELS):
             continue
         # The headers of an old encrypted key need their own lines.
         headers = "".join(f"{name}: {value}\n" for name, value in re.findall(_PEM_HEADER, body))
-        packed = "".join(re.sub(_PEM_HEADER, "", body).split())
+        packed = "".join(re.sub(f"{_PEM_HEADER}|Comment:.*", "", body).split())
         if not end or not re.fullmatch("[A-Za-z0-9+/=]+", packed):
+            if lead:
+                continue
             line = len(re.split("\r\n?|\n", text[: block.start()]))
             raise TlsConfigError(f"{_describe(store)}: the PEM block at line {line} is incomplete or corrupt")
+        label = "CERTIFICATE" if label == "X509 CERTIFICATE" else label
         lines = [packed[i : i + _PEM_LINE_CHARS] for i in range(0, len(packed), _PEM_LINE_CHARS)]
-        found += [f"-----BEGIN {label}-----", *filter(None, [headers]), *lines, end]
+        found += [f"-----BEGIN {label}-----", *filter(None, [headers]), *lines, f"-----END {label}-----"]
     return "".join(f"{line}\n" for line in found)
 
 
