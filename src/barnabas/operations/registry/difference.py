@@ -1,16 +1,13 @@
 """A schema as text for people, and the difference between two schemas."""
 
-import difflib
 import json
 from contextlib import suppress
 from typing import Final
 
 from barnabas.client.shown_text import visible
 from barnabas.operations.registry.editing import indented
+from barnabas.operations.registry.line_diff import unified_lines
 from barnabas.operations.registry.model import PROTOBUF, Schema
-
-_DIFF_LINES_MAX: Final = 1000
-"""Limits the differing part of two schemas, because difflib can take quadratic time or more."""
 
 _CONTEXT_LINES: Final = 3
 
@@ -35,12 +32,4 @@ def extra_lines(schema: Schema) -> list[str]:
 def difference(before: Schema, after: Schema) -> list[str]:
     """Return the lines of a unified diff, without its header; none if the schemas read the same."""
     old, new = (shown_text(schema).splitlines() + extra_lines(schema) for schema in (before, after))
-    for _ in range(2):  # drop what is equal at the end, then at the start
-        old, new = old[::-1], new[::-1]
-        pairs = enumerate(zip(old, new, strict=False))
-        same = next((at for at, (one, other) in pairs if one != other), min(len(old), len(new)))
-        old, new = (lines[max(same - _CONTEXT_LINES, 0) :] for lines in (old, new))
-    if max(len(old), len(new)) > _DIFF_LINES_MAX:
-        return [f"@@ The versions differ over more than {_DIFF_LINES_MAX:,} lines."]
-    lines = list(difflib.unified_diff(old, new, n=_CONTEXT_LINES))[3:]
-    return ["@@" if line.startswith("@@") else line for line in lines]
+    return unified_lines(old, new, _CONTEXT_LINES)

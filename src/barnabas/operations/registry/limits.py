@@ -15,7 +15,7 @@ NESTING_MAX: Final = 100
 """Levels of JSON. The libraries recurse several frames for each."""
 
 ITEMS_MAX: Final = 10_000
-"""Items in one JSON array or object. The Avro parser takes quadratic time in the fields of a record."""
+"""Items in one JSON array or object, such as the fields of a record."""
 
 PATTERN_CHARS_MAX: Final = 200_000
 """The distinct patterns of a new JSON Schema and its references. Checking them takes a second or two."""

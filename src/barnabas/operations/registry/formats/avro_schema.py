@@ -146,9 +146,7 @@ class AvroSchema(Parsed):
         root = types.add(json_text.load(text))
         own, resolved = types.written(root, set(referenced)), types.written(root, set())
         try:
-            self.schema = avro.schema.make_avsc_object(
-                _for_library(resolved), names, validate_enum_symbols=False, validate_names=False
-            )
+            self.schema = _library_schema(resolved, names)
         except (avro.errors.AvroException, TypeError, AttributeError) as error:
             raise ValueError(str(error)) from None
         budget = Budget("checking its defaults")
@@ -257,18 +255,49 @@ def _with_children(node: dict[str, Any], change: Callable[[Any], Any]) -> dict[s
     return node if child is None else node | {child: change(node[child])}
 
 
-def _for_library(node: Any) -> Any:
-    """Return a schema without what the Avro library rejects or warns about.
+def _library_schema(root: Any, names: _FullNames) -> Any:
+    """Return the Avro library's object for a type whose named types are all defined inline.
+
+    The library takes quadratic time in a record's fields, because it looks for each name in a list. So
+    records are declared without fields, and get them one by one once every name is known.
+    """
+    records: list[tuple[Any, list[Any]]] = []
+
+    def make(node: Any) -> Any:
+        return avro.schema.make_avsc_object(node, names, validate_enum_symbols=False, validate_names=False)
+
+    def declare(node: Any) -> Any:
+        if not isinstance(node, dict):
+            return [declare(one) for one in node] if isinstance(node, list) else node
+        node = _for_library(_with_children(node, declare))
+        if node["type"] not in _NAMED:
+            return node
+        if node["type"] == "record":
+            records.append((make(node | {"fields": []}), node["fields"]))
+        else:
+            make(node)
+        return node["name"]
+
+    root = declare(root)
+    for record, fields in records:
+        made: dict[str, Any] = {}
+        for written in fields:
+            (field,) = record.make_field_objects([written | {"order": None}], names, validate_names=False)
+            if made.setdefault(field.name, field) is not field:
+                raise ValueError(f"Field name {field.name} already in use.")
+        record.set_prop("fields", list(made.values()))
+    return names.get_name(root) if isinstance(root, str) and names.has_name(root) else make(root)
+
+
+def _for_library(node: dict[str, Any]) -> dict[str, Any]:
+    """Return a type without what the Avro library rejects or warns about.
 
     Logical type properties, which it would drop, move to a property of our own.
     """
-    if not isinstance(node, dict):
-        return [_for_library(one) for one in node] if isinstance(node, list) else node
     logical = {avro_data.LOGICAL: (node.get("logicalType"), node.get("scale", 0), node.get("precision"))}
-    result = _with_children(node, _for_library) | logical | {"logicalType": None}
+    result = node | logical | {"logicalType": None}
     if node["type"] in _RECORDS:
-        fields: Any = result["fields"]
-        result |= {"type": "record", "fields": [one | {"order": None} for one in fields]}
+        result["type"] = "record"
     if node["type"] == "enum" and not isinstance(node.get("default"), str):
         result.pop("default", None)
     return result
