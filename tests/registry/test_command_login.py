@@ -1,13 +1,13 @@
 """Commands take a registry's login from --command-config, and send it only where it belongs."""
 
 import json
-import re
 import ssl
 from base64 import b64encode
 
 import pytest
 from click.testing import CliRunner
 
+from barnabas.cli import schemas
 from barnabas.cli.root import root
 from barnabas.testing import KafkaBroker
 from harness.certificates import Certificates
@@ -87,8 +87,7 @@ def test_the_login_goes_only_to_the_registry_that_it_is_for(tmp_path, properties
     with serving(respond) as server:
         result, logins = run(server, tmp_path, properties, *arguments.split())
     assert (result.exit_code, logins) == ((0, {sent}) if sent else (1, set()))
-    unused = properties.keys() & {"bootstrap.servers", "metadata.broker.list"}
-    assert re.findall("not used: (.*)", result.output) == list(unused)
+    assert "not used" not in result.output
     assert sent or "--command-config" in result.output
 
 
@@ -100,11 +99,11 @@ def test_a_registry_that_asks_for_no_login_does_not_get_that_of_kafka(tmp_path):
 
 @pytest.mark.parametrize(("scheme", "is_sent"), [("http", False), ("https", True)])
 def test_the_kafka_login_leaves_the_machine_only_over_tls(scheme, is_sent):
-    from barnabas.operations.registry.login import registry_login, registry_url
+    from barnabas.operations.registry.login import registry_login, registry_urls
     from barnabas.security.sasl.client import Credentials
 
     kafka = Credentials("PLAIN", "ann", "hush")
-    login = registry_login(registry_url(f"{scheme}://Broker.invalid"), {}, kafka, ["broker.invalid"])
+    login = registry_login(registry_urls(f"{scheme}://Broker.invalid")[0], {}, kafka, ["broker.invalid"])
     assert (login.headers(), login.on_request is not None) == ({}, is_sent)
 
 
@@ -137,16 +136,16 @@ def test_one_file_logs_in_to_a_broker_and_to_its_registry(tmp_path):
     (tmp_path / "s.avsc").write_text('"int"')
     with KafkaBroker(schema_registry=True, users={"ann": "hush"}, topics=["t"]) as kafka:
         (tmp_path / "client").write_text(kafka.login().java_properties)
+        url = "http://" + kafka.schema_registry_url.split("//")[1].rpartition("@")[2]
         environment = {
             "BARNABAS_COMMAND_CONFIG": str(tmp_path / "client"),
             "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
-            "BARNABAS_SCHEMA_REGISTRY": "http://"
-            + kafka.schema_registry_url.split("//")[1].rpartition("@")[2],
+            "BARNABAS_SCHEMA_REGISTRY": url,
         }
         for line, printed in (
             (f"produce t --value-schema {tmp_path}/s.avsc", ""),
             ("schemas list", "t-value"),
-            ("consume t --from-beginning --max-messages 1", "42"),
+            (f"consume t --from-beginning --max-messages 1 --schema-registry {url}", "42"),
         ):
             result = CliRunner().invoke(root, line, input="42\n", env=environment, catch_exceptions=False)
             assert result.exit_code == 0, result.output
@@ -192,3 +191,72 @@ def test_the_help_does_not_show_the_password_in_the_files_url(tmp_path):
     path = write_properties(tmp_path / "client", {"schema.registry.url": "http://ann:hush@127.0.0.1:1"})
     result = CliRunner().invoke(root, f"schemas list --command-config {path} --help")
     assert (result.exit_code, "hush" in result.output) == (0, False)
+
+
+@pytest.fixture
+def default_registry(monkeypatch):
+    """A server in place of the default address of `schemas list`."""
+    option = next(one for one in schemas.list_schemas.params if one.name == "schema_registry")
+    with serving(respond) as server:
+        monkeypatch.setattr(option, "default", server.url)
+        yield server
+
+
+def list_with(tmp_path, properties, *arguments, **variables):
+    path = write_properties(tmp_path / "client", properties)
+    line = ["schemas", "list", "--command-config", path, *arguments]
+    result = CliRunner().invoke(root, line, catch_exceptions=False, env=variables)
+    assert "hush" not in result.output
+    return result
+
+
+@pytest.mark.parametrize(
+    ("properties", "message"),
+    [
+        ({"basic.auth.user.info": "ann:hush"}, "add schema.registry.url"),
+        (KAFKA | {"bearer.auth.token": "hush"}, "add schema.registry.url"),
+        (KAFKA | {"schema.registry.ssl.ca.location": "probe"}, "add schema.registry.url"),
+        (KAFKA | {"bootstrap.servers": "broker.invalid:1"}, "set its login"),
+    ],
+)
+def test_the_default_address_gets_no_login_that_is_meant_for_another(
+    tmp_path, default_registry, properties, message
+):
+    assert message in list_with(tmp_path, properties).stderr
+    assert not any(one.headers["Authorization"] for one in default_registry.requests)
+
+
+def test_the_default_address_gets_the_login_of_a_broker_on_this_machine(tmp_path, default_registry):
+    assert list_with(tmp_path, KAFKA).exit_code == 0
+    assert default_registry.requests[-1].headers["Authorization"] == BASIC
+
+
+def test_the_option_and_the_variable_come_before_the_file_and_do_not_get_its_login(
+    tmp_path, default_registry
+):
+    with serving(respond) as named, serving(respond) as other:
+        properties = {"schema.registry.url": named.url, "basic.auth.user.info": "ann:hush"}
+        assert "overrides" not in list_with(tmp_path, properties, "--schema-registry", other.url).stderr
+        assert "overrides" in list_with(tmp_path, properties, BARNABAS_SCHEMA_REGISTRY=other.url).stderr
+        assert not named.requests
+        assert list_with(tmp_path, KAFKA | properties).output == ""
+    assert [one.headers["Authorization"] for one in other.requests] == [None, None]
+    assert (len(named.requests), default_registry.requests) == (1, [])
+
+
+def test_each_url_of_a_list_gets_only_its_own_login(tmp_path):
+    with serving(lambda _: (200, "", ("Content-Length", "9"))) as broken, serving(respond) as working:
+        urls = f"{broken.url.replace('//', '//bob:a,b@')} , {working.url.replace('//', '//ann:hush@')}"
+        assert list_with(tmp_path, {"schema.registry.url": urls}).exit_code == 0
+    logins = [{one.headers["Authorization"] for one in server.requests} for server in (broken, working)]
+    assert logins == [{f"Basic {b64encode(b'bob:a,b').decode()}"}, {BASIC}]
+
+
+def test_the_files_brokers_are_the_default_so_its_login_goes_to_them(tmp_path):
+    with KafkaBroker(users={"ann": "hush"}, topics=["t"]) as kafka:
+        for named, more in (f"SASL_PLAINTEXT://{kafka.bootstrap_servers}", []), ("other.invalid", ["-b"]):
+            (tmp_path / "client").write_text(f"{kafka.login().java_properties}\nbootstrap.servers={named}\n")
+            line = ["topics", "list", "--command-config", str(tmp_path / "client")]
+            line += [*more, kafka.bootstrap_servers] if more else []
+            result = CliRunner().invoke(root, line, catch_exceptions=False)
+            assert (result.exit_code, result.stderr, "t" in result.stdout.split()) == (0, "", True)

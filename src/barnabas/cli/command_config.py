@@ -23,7 +23,6 @@ _REGISTRY_KEY = (
     r"|bearer\.auth\.(credentials\.source|token|issuer\.endpoint\.url|client\.(id|secret)|scope"
     r"|logical\.cluster|identity\.pool\.id))"
 )
-_LOOPBACK_ADDRESS = r"(?i)(^|[,/\s])(localhost|127(\.\d+){3}|\[::1\])($|[,:\s])"
 _TEXTS = f"{__name__}.texts"
 _OVERRIDES = f"{__name__}.overrides"
 
@@ -37,7 +36,7 @@ def command_config_option[Command: Callable[..., Any]](command: Command) -> Comm
         expose_value=False,
         is_eager=True,  # the file has the defaults of other options
         callback=read_command_config,
-        help="Client properties for TLS and SASL.",
+        help="Client properties: TLS, SASL, and the addresses of the brokers and the schema registry.",
     )(command)
 
 
@@ -76,22 +75,10 @@ def _option_defaults(texts: Mapping[str, str]) -> dict[str, Callable[[], str]]:
     defaults = {}
     if texts.get(_REGISTRY_URL_KEY, "").strip():
         defaults["schema_registry"] = lambda: _resolved(texts, _REGISTRY_URL_KEY)
+    if broker_key := next((key for key in _BROKER_KEYS if texts.get(key, "").strip()), None):
+        # As in Java's client, security.protocol decides, whatever NAME:// an address has.
+        defaults["bootstrap_server"] = lambda: re.sub(r"\w+://", "", _resolved(texts, broker_key))
     return defaults
-
-
-def login_hosts() -> list[str]:
-    """Return the hosts that the Kafka login is meant for: those of --bootstrap-server.
-
-    Its default does not count if the file names only other brokers.
-    """
-    context = click.get_current_context(silent=True)
-    if context is None:
-        return []
-    hosts = [host for host, _ in context.params.get("bootstrap_server", ())]
-    texts: Mapping[str, str] = context.meta.get(_TEXTS, {})
-    named = ",".join(texts[key] for key in _BROKER_KEYS if key in texts)
-    is_default = context.get_parameter_source("bootstrap_server") is click.core.ParameterSource.DEFAULT
-    return [] if is_default and named and not re.search(_LOOPBACK_ADDRESS, named) else hosts
 
 
 def override_properties(context: click.Context, properties: Mapping[str, str]) -> None:
@@ -154,6 +141,8 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
         options["client_id"] = client_id
     context.meta[__name__], context.meta[_TEXTS] = options, texts_of(values)
     context.default_map = _option_defaults(context.meta[_TEXTS])
+    if any(option.name == "bootstrap_server" for option in context.command.params):
+        used.update(_BROKER_KEYS)
     unused = {
         key.removesuffix(f" of {path}")
         for key in values.keys() - used

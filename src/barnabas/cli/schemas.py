@@ -173,6 +173,8 @@ def diff(registry: Subjects, *, subject: str, old: int | None, new: int | None, 
 def register(registry: Subjects, *, subject: str, schema: Schema, output: str) -> None:
     """Register the schema in FILE under SUBJECT. Its name must end in .avsc, .proto or .json.
 
+    A .json file is a JSON Schema, unless it has types that only Avro has.
+
     \b
     Examples:
       barnabas schemas register orders-value order.avsc
@@ -297,7 +299,7 @@ def delete(
         confirm = click.prompt(f"This deletes {visible(what)}.{loss} Type the subject's name", err=True)
         if chosen() != numbers:
             raise CommandFailed(f"{subject} has changed since the question; nothing was deleted")
-    if confirm.strip() != subject:
+    if subject not in (confirm, confirm.strip()):
         raise CommandFailed(f"the confirmation is not the subject's name, {subject}; nothing was deleted")
     if set(numbers) & set(registry.numbers_if_any(subject)):
         registry.delete(subject, version, permanent=False)

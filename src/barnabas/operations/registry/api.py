@@ -1,6 +1,6 @@
 """The REST API, without HTTP: routes, request validation and responses."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 from urllib.parse import parse_qs, unquote
@@ -52,6 +52,8 @@ class Request:
     names: Mapping[str, str]
     query: Mapping[str, list[str]]
     body: dict[str, Any] = field(default_factory=dict)
+    stored_subjects: Container[str] = ()
+    """These are valid even if a new subject could not have their names: another registry has written them."""
 
     def text(self, name: str) -> str:
         return self.query.get(name, [""])[-1]
@@ -68,6 +70,8 @@ class Request:
 
     @property
     def subject(self) -> str:
+        if (name := self.names["subject"].removeprefix(":.:")) in self.stored_subjects:
+            return name
         name = _plain_subject(self.names["subject"])
         if not 0 < len(name) <= SUBJECT_CHARS_MAX or not name.isprintable():
             raise RegistryError(
@@ -394,7 +398,7 @@ class Call:
 
     def run(self, context: Context) -> Decision:
         """Run the handler; return its response (sent as JSON unless a string) and the changes to store."""
-        result = self.handler(context, self.request)
+        result = self.handler(context, replace(self.request, stored_subjects=context.state.subjects))
         decision: Decision = result if self.is_write else (result, [])
         if decision[1]:
             context.require(Effort.CHANGE)

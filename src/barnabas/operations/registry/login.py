@@ -1,21 +1,25 @@
 """A command's login at a schema registry: from the properties of Confluent's clients, or its Kafka login."""
 
+import re
 import ssl
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from ipaddress import ip_address
 from typing import Final
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from barnabas.security.client_tls import client_tls, provider_tls
 from barnabas.security.errors import SecurityConfigError
 from barnabas.security.http_client import basic_login
+from barnabas.security.proxies import is_this_machine
 from barnabas.security.sasl.client import Credentials
 from barnabas.security.sasl.exchange import OAUTHBEARER
 from barnabas.security.token_endpoint import TokenRequest, keeper_of
 
 Headers = Callable[[], Mapping[str, str]]
 """Returns the headers of a login. It may block, and raise AuthenticationError."""
+
+_URL_ENTRY: Final = r"[\s,]*+((?:\w+://)?+(?:[^/]*@)?[^\s,]+)"
+"""A comma before the @ belongs to the password."""
 
 _BASIC_SOURCE: Final = "basic.auth.credentials.source"
 _BEARER_SOURCE: Final = "bearer.auth.credentials.source"
@@ -39,12 +43,40 @@ class RegistryLogin:
     tls: ssl.SSLContext | None = None
 
 
-def registry_url(text: str) -> SplitResult:
-    """Parse a registry's URL, whose scheme is http by default. Raises ValueError."""
-    url = urlsplit(text if "://" in text else f"http://{text}")
-    if url.scheme not in ("http", "https") or not url.hostname or url.port == 0:
-        raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
-    return url
+def registry_urls(text: str) -> list[SplitResult]:
+    """Parse the URLs of one registry, separated by commas. Their scheme is http by default.
+
+    Raises:
+        ValueError: its text quotes nothing, since any part of a malformed URL can be a password.
+    """
+    problem = "expected http://HOST:PORT or https://HOST:PORT, or several with commas between them"
+    if "@" in text:
+        problem += "; write / ? # [ ] in a password as %2F %3F %23 %5B %5D"
+    entries = re.findall(_URL_ENTRY, text)
+    try:
+        urls = [urlsplit(entry if "://" in entry else f"http://{entry}") for entry in entries]
+        is_valid = all(map(_is_valid, urls))
+    except ValueError:
+        raise ValueError(problem) from None
+    has_split_login = any("@" in entry and "://" not in entry for entry in entries[1:])
+    if not urls or not is_valid or has_split_login:
+        raise ValueError(problem)
+    return urls
+
+
+def _is_valid(url: SplitResult) -> bool:
+    has_split_login = "@" in url.path + url.query + url.fragment
+    return url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0 and not has_split_login
+
+
+def named_urls(properties: Mapping[str, str]) -> list[SplitResult]:
+    """Return the URLs in the property `url`, or raise ValueError."""
+    try:
+        return registry_urls(properties["url"]) if properties.get("url") else []
+    except ValueError:
+        raise SecurityConfigError(
+            "schema.registry.url must list http or https URLs, with any password percent-encoded"
+        ) from None
 
 
 def login_in(url: SplitResult) -> Headers | None:
@@ -63,13 +95,8 @@ def registry_login(
         properties: without the prefix `schema.registry.`. If they have a `url`, they apply only to it.
         kafka, brokers: the command's Kafka login, and the hosts that it is meant for.
     """
-    try:
-        named = [registry_url(one) for one in properties.get("url", "").replace(",", " ").split()]
-    except ValueError:  # its text can quote a part of a password
-        raise SecurityConfigError(
-            "schema.registry.url must list http or https URLs, with any password percent-encoded"
-        ) from None
-    listed = next((one for one in named if _origin(one) == _origin(url)), None)
+    named = named_urls(properties)
+    listed = next((one for one in named if origin(one) == origin(url)), None)
     if named and listed is None:
         properties = {}
     has_tls = url.scheme == "https" and any(key.startswith("ssl.") for key in properties)
@@ -85,13 +112,11 @@ def registry_login(
 
 
 def _host(name: str) -> str:
-    try:
-        return "localhost" if ip_address(name).is_loopback else name
-    except ValueError:
-        return name.lower()
+    return "localhost" if is_this_machine(name) else name.lower()
 
 
-def _origin(url: SplitResult) -> tuple[str, str, int]:
+def origin(url: SplitResult) -> tuple[str, str, int]:
+    """Return the scheme, host and port, which are equal for all spellings of an address."""
     return url.scheme, _host(url.hostname or ""), url.port or (443 if url.scheme == "https" else 80)
 
 

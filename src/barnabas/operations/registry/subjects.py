@@ -1,5 +1,6 @@
 """The requests with which an operator manages subjects, in any registry that has Confluent's API."""
 
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from barnabas.operations.registry.client import RegistryClient, parsing_response, quoted_subject
@@ -8,6 +9,8 @@ from barnabas.operations.registry.model import Schema, member
 
 _NO_CONFIG = (Code.CONFIG_NOT_FOUND, Code.SUBJECT_NOT_FOUND)
 """Older registries use the second."""
+
+_NO_VERSION = (Code.SUBJECT_NOT_FOUND, Code.VERSION_NOT_FOUND)
 
 
 class SubjectVersion(NamedTuple):
@@ -24,18 +27,24 @@ class Subjects:
         self._client = client
 
     def names(self) -> list[str]:
-        return sorted(self._list("/subjects", str))
+        """Return all subjects. Confluent's registry can limit a response, and Karapace ignores `offset`."""
+        names: set[str] = set()
+        page = self._list("/subjects", str)
+        while not names.issuperset(page):
+            names.update(page)
+            page = self._list(f"/subjects?offset={len(names)}", str)
+        return sorted(names)
 
     def numbers(self, subject: str, *, with_deleted: bool = False) -> list[int]:
         query = "?deleted=true" if with_deleted else ""
         return sorted(self._list(f"/subjects/{quoted_subject(subject)}/versions{query}", int))
 
     def numbers_if_any(self, subject: str, *, with_deleted: bool = False) -> list[int]:
-        """Like `numbers`, but return none for an unknown subject."""
+        """Like `numbers`, but return none for an unknown subject, or for a name that no subject can have."""
         try:
             return self.numbers(subject, with_deleted=with_deleted)
         except RegistryError as error:
-            if error.code != Code.SUBJECT_NOT_FOUND:
+            if error.code not in (Code.SUBJECT_NOT_FOUND, Code.INVALID_SUBJECT):
                 raise
             return []
 
@@ -45,14 +54,14 @@ class Subjects:
         )
 
     def find(self, subject: str, schema: Schema) -> SubjectVersion | None:
-        """Return the subject's version that has this schema, if any."""
+        """Return the subject's version that has this schema, if any. `problems` says if it is invalid."""
         try:
             return _version(
                 subject,
                 self._client.request("POST", f"/subjects/{quoted_subject(subject)}", schema.to_json()),
             )
         except RegistryError as error:
-            if error.code not in (Code.SUBJECT_NOT_FOUND, Code.SCHEMA_NOT_FOUND):
+            if error.code not in (Code.SUBJECT_NOT_FOUND, Code.SCHEMA_NOT_FOUND, Code.INVALID_SCHEMA):
                 raise
             return None
 
@@ -74,10 +83,17 @@ class Subjects:
         except RegistryError as error:
             if error.code not in (Code.NO_ROUTE, Code.METHOD_NOT_ALLOWED):
                 raise
-            # Older registries compare only with one version at a time.
-            numbers = self.numbers_if_any(subject)
-            wanted = numbers if self.level(subject)[0].endswith("TRANSITIVE") else numbers[-1:]
-            return [one for number in wanted for one in self._problems(f"{path}/{number}", schema)]
+        # Karapace and older registries take one version at a time. They check the schema before the version.
+        numbers = self.numbers_if_any(subject)[::-1]
+        is_transitive = self.level(subject)[0].endswith("TRANSITIVE")
+        for number in numbers if numbers and is_transitive else ["latest"]:
+            try:
+                if problems := self._problems(f"{path}/{number}", schema):
+                    return problems
+            except RegistryError as error:
+                if numbers or error.code not in _NO_VERSION:
+                    raise
+        return []
 
     def _problems(self, path: str, schema: Schema) -> list[str]:
         document = self._client.request("POST", f"{path}?verbose=true", schema.to_json())
@@ -88,27 +104,50 @@ class Subjects:
 
     def level(self, subject: str | None) -> tuple[str, bool]:
         """Return a subject's compatibility level, or the registry's for None, and whether it is inherited."""
+        if subject is None:
+            document = self._client.request("GET", "/config")
+            with parsing_response():
+                return member(document, "compatibilityLevel", str), False
+        if subject and (own := self._level_at(_config_path(subject))):
+            return own, False
+        # In Confluent's registry, the subject's context can have a level too.
+        inherited = subject and self._level_at(f"{_config_path(subject)}?defaultToGlobal=true")
+        return inherited or self.level(None)[0], True
+
+    def _level_at(self, path: str) -> str:
         try:
-            document = self._client.request("GET", _config_path(subject))
+            document = self._client.request("GET", path)
         except RegistryError as error:
-            if subject is None or error.code not in _NO_CONFIG:
+            if error.code not in _NO_CONFIG:
                 raise
-            document = {}
+            return ""
         with parsing_response():
-            level = member(document, "compatibilityLevel", str, None if subject is None else "")
-        return (level, False) if level else (self.level(None)[0], True)
+            return member(document, "compatibilityLevel", str, "")
 
     def set_level(self, subject: str | None, level: str) -> None:
         self._client.request("PUT", _config_path(subject), {"compatibility": level})
 
     def unset_level(self, subject: str) -> None:
         if not self.level(subject)[1]:
-            self._client.request("DELETE", _config_path(subject))
+            self._delete(_config_path(subject), lambda: self.level(subject)[1])
 
     def delete(self, subject: str, number: int | None, *, permanent: bool) -> None:
         """Delete one version or all. Only what is already deleted can be deleted permanently."""
+
+        def is_gone() -> bool:
+            left = self.numbers_if_any(subject, with_deleted=permanent)
+            return not left if number is None else number not in left
+
         path = f"/subjects/{quoted_subject(subject)}" + ("" if number is None else f"/versions/{number}")
-        self._client.request("DELETE", f"{path}?permanent=true" if permanent else path)
+        self._delete(f"{path}?permanent=true" if permanent else path, is_gone)
+
+    def _delete(self, path: str, is_gone: Callable[[], bool]) -> None:
+        """Send a DELETE. A retry gets the status 404 if the attempt that seemed to fail has taken effect."""
+        try:
+            self._client.request("DELETE", path)
+        except RegistryError as error:
+            if error.status != 404 or not is_gone():
+                raise
 
     def _list(self, path: str, kind: type) -> list[Any]:
         document = self._client.request("GET", path)
@@ -125,4 +164,9 @@ def _version(subject: str, document: object) -> SubjectVersion:
 
 
 def _config_path(subject: str | None) -> str:
+    if subject == "":
+        raise RegistryError(
+            Code.INVALID_SUBJECT,
+            "the empty subject has no level of its own; the registry's level would change",
+        )
     return "/config" if subject is None else f"/config/{quoted_subject(subject)}"
