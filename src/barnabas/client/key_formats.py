@@ -175,7 +175,7 @@ def likely_formats(
     """Guess how to decode a "key" or "value" better than the format `chosen`.
 
     Args:
-        decodes: given if the part already has a decoder. Only what that leaves undecoded then gets a format.
+        decodes: given if the part already has a decoder. Only a key that it cannot decode then gets a format.
     """
     if part == "key" and data and (window := _likely_window(data)):
         current = KEY_FORMATS[chosen]
@@ -186,7 +186,7 @@ def likely_formats(
                 return []
         known = {chosen, _SCHEMA.name} if decodes else {chosen}
         return [one for one in _windowed_guesses(data, window, decodes) if one.name not in known]
-    if not data or chosen != "text":
+    if not data or chosen != "text" or (decodes and part != "key"):
         return []
     guesses = _unwindowed_guesses(part, data)
     if decodes is None:

@@ -213,9 +213,11 @@ class RecordDecoder(_Schemas):
             return []
         chosen = (self.key_format if name == "key" else KeyFormat(number=self._formats[name])).name
         likely = likely_formats(name, data, chosen)
-        if likely and (name in self._chosen or self._has_schema(data)):
+        if not likely or not (name in self._chosen or self._has_schema(data)):
+            return likely
+        if name == "key":
             return likely_formats(name, data, chosen, partial(self._decodes, name))
-        return likely
+        return [] if self._decodes(name, data) else [guess for guess in likely if guess.name != "schema"]
 
     def _decodes(self, name: str, data: bytes) -> bool:
         decoded = self.part({"data": data, "size": len(data)}, name) or {}
