@@ -65,8 +65,10 @@ def test_each_hint_leads_to_a_format_that_decodes_the_pages_keys(page, broker, t
         follow(page, "link", f"choose the key format {key_format}")
         expect(column(page, "Records", 4)).to_have_text([text for _, text in keys])
         expect(hints).to_have_count(0)
-    write(broker, name := topic(), [(key, b"v", []) for key in (bytes(4), b"ann", b"bob")])
+    time = struct.pack(">q", NOON_MS)
+    write(broker, name := topic(), [(key, time, []) for key in (bytes(4), b"ann", b"bob")])
     page.goto(url("/records", topic=name, position="earliest"))
+    expect(page.get_by_role("link", name="choose the value format long")).to_be_visible()
     expect(hints).to_have_count(0)
 
 
@@ -197,6 +199,8 @@ def test_an_own_letter_that_is_corrected_from_records_arrives_once(page, broker,
     write(broker, dlq, [(b"k", value, headers) for value in (b"broken", b"bad", b"worse")])
     page.goto(url("/purge", topic=dlq))
     expect(page.locator("main")).to_contain_text("dead letters that were not sent to their origin: 3")
+    page.goto(url("/redrive", topic=dlq, topic_header="source-topic", partition_header="partition"))
+    expect(page.get_by_label("Header with the partition")).to_have_attribute("aria-invalid", "true")
 
     open_letter(page, dlq, 0)
     expect(page.get_by_role("link", name="read it as a dead letter")).to_be_visible()

@@ -93,6 +93,9 @@ def test_a_partition_header_that_cannot_be_followed_is_reported(kafka, topic):
     write(kafka, dlq, [(b"k", data, own(origin, data)) for data in (b"two", b"3", b"2")])
     done = run(kafka, f"redrive {dlq} --yes --topic-header source --partition-header prat")
     assert (done.exit_code, "did you mean part?" in done.stderr, values(kafka, origin)) == (1, True, [])
+    assert (
+        "no partition header prat" in run(kafka, f"resend {dlq} 0 0 --partition-header prat --dry-run").stderr
+    )
     assert "has no partition number" in run(kafka, f"resend {dlq} 0 0 --to {origin} {OWN}").stderr
     assert redrive(kafka, f"{dlq} {OWN}", code=1)["failed"] == {
         "its header part has no partition number": 1,

@@ -148,6 +148,8 @@ def command(
         source = record = read_record(cluster, topic, partition, offset)
         if isolation == "read_committed":
             _require_committed(record)
+        if partition_header and not to_origin and partition_header not in dict(record.headers):
+            print_warnings([f"the record has no partition header {partition_header}"])
         if to_origin:
             options = {"prefer": prefer or "origin", "group": group, "superseded": superseded}
             item = _letter(cluster, record, own=own, **options)

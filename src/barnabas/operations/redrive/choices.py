@@ -8,7 +8,7 @@ class ChoiceNeededError(ClientError):
 
     Attributes:
         reason: what is in doubt, without the advice for the command line.
-        option: the name of the option that settles it: "partitioner", "superseded" or "maybe_sent".
+        option: the name of the option that settles it, such as "partitioner" or "maybe_sent".
     """
 
     def __init__(self, reason: str, option: str, advice: str) -> None:

@@ -411,7 +411,7 @@ class Redrive:
             )
 
     def _require_partition_header(self, lacking: Letter) -> Iterator[None]:
-        """Raise ClientError if no letter in the topic has the partition header. Yields after each record."""
+        """Raise ChoiceNeededError if no letter has the partition header. Yields after each record."""
         cluster, name = self._cluster, self._own.partition
         if self._has_seen_partition_header:
             return
@@ -426,7 +426,8 @@ class Redrive:
                 yield
         near = difflib.get_close_matches(name, dict(lacking.all_headers), 1)
         advice = f"did you mean {near[0]}?" if near else "correct its name, or leave it out"
-        raise ClientError(f"no letter in {self._topic} has the partition header {name}; {advice}")
+        reason = f"no letter in {self._topic} has the partition header {name}"
+        raise ChoiceNeededError(reason, "partition_header", advice)
 
     def _precedes(self, record: ConsumedRecord, progress: PartitionProgress) -> bool:
         """Whether a letter is older than its partition's progress, so that a lost one may have covered it."""

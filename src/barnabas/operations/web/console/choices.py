@@ -2,6 +2,7 @@
 
 _ADVICE = {
     "partitioner": "Choose it under “Partition keys like”.",
+    "partition_header": "Correct or clear “Header with the partition”.",
     "superseded": "To send the letters anyway, check “Also over newer values”.",
     "maybe_sent": "To send the letters anyway, check “Also those maybe sent”.",
 }
