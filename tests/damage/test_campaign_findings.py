@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from barnabas.storage.log_notes import SYNCED_FILE
+from barnabas.storage.notes.synced_note import SYNCED_FILE
 from tests.cluster import requests
 from tests.damage.campaign.accidents import move_back
 from tests.damage.campaign.clients import Clients

@@ -14,7 +14,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.hosted_partitions import HostedPartitions
-from barnabas.storage import log_notes
+from barnabas.storage.notes import segment_notes
 from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
@@ -296,7 +296,7 @@ def test_doctor_reports_and_fills_the_empty_segment_that_stands_for_deleted_ones
     for path in folder.glob(f"{0:020d}.*"):
         path.write_bytes(b"")
     (folder / ".barnabas-damaged").write_text("0:-1\n")
-    log_notes.write_segments(OsDisk(), str(folder), [log_notes.SegmentNote(0, 0, 10, 0)])
+    segment_notes.write_segments(OsDisk(), str(folder), [segment_notes.SegmentNote(0, 0, 10, 0)])
     code, output = run(CHECK, data)
     assert (code, "offsets 0 to 9 are missing" in output) == (1, True), output
     code, output = run(COPY_FROM, data)

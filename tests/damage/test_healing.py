@@ -9,7 +9,7 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.storage import log_notes
+from barnabas.storage.notes import damage_marks
 from barnabas.storage.quarantine import quarantine, quarantined_in
 from barnabas.system.verified_bytes import VERIFIED_FOR_MS
 from tests.cluster import requests
@@ -593,7 +593,7 @@ def begin_copy_as_release_0_5(stage, node_id, copied):
         elif name != "partition.metadata":
             disk.unlink(f"{PATH}/{name}")
     disk.open(f"{PATH}/{0:020d}.log", create=True).write_at(0, [start])
-    log_notes.mark(disk, PATH, log_notes.COPYING_FILE)
+    damage_marks.mark(disk, PATH, damage_marks.COPYING_FILE)
     for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
         disk.open(f"/data/{name}").truncate(0)
 
@@ -668,7 +668,7 @@ def test_r26_an_unfinished_copy_of_an_unprovable_range_comes_back_whole(has_lead
         if not has_leader:
             stage.start(1), stage.start(3)
         wait_until_healed(stage, expected)
-        assert log_notes.COPYING_FILE not in stage.disks[2].list_dir(PATH)
+        assert damage_marks.COPYING_FILE not in stage.disks[2].list_dir(PATH)
 
 
 def test_r26_without_repairs_recover_does_not_count_half_a_copy():

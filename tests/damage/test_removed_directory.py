@@ -9,8 +9,8 @@ from random import Random
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
-from barnabas.storage import log_notes
 from barnabas.storage.deletions import remove_tree
+from barnabas.storage.notes import synced_note
 from barnabas.storage.repair.write_back import write_back
 from barnabas.system.disk import OsDisk, is_replaced
 from barnabas.timing.steps import StepRunner
@@ -123,12 +123,12 @@ def test_a_full_disk_fails_the_sync_of_a_log_start_only_with_a_warning(failing, 
 
     disk = MemoryDisk()
     disk.make_dirs(PATH)
-    log_notes.sync_start(disk, PATH, with_name=True)
-    log_notes.write_synced(disk, PATH, 1, log_notes.Synced(5, 9))
+    synced_note.sync_start(disk, PATH, with_name=True)
+    synced_note.write_synced(disk, PATH, 1, synced_note.Synced(5, 9))
     assert not caplog.text
     disk.on_operation = fail
-    log_notes.sync_start(disk, PATH, with_name=True)
-    assert f"cannot sync {PATH}/{log_notes.SYNCED_FILE}" in caplog.text
+    synced_note.sync_start(disk, PATH, with_name=True)
+    assert f"cannot sync {PATH}/{synced_note.SYNCED_FILE}" in caplog.text
 
 
 @pytest.mark.parametrize("way", ["after the write-back", "file by file", "before it is noticed"])
@@ -198,7 +198,7 @@ def test_work_that_misses_it_does_not_take_the_log_directory_offline(name, is_ba
 
 def test_a_note_that_cannot_be_written_does_not_cost_the_only_copy():
     def fail(_, path):
-        if path.endswith(log_notes.SYNCED_FILE):
+        if path.endswith(synced_note.SYNCED_FILE):
             raise OSError(errno.EIO, "Input/output error", path)
 
     machine = GroupCommitHarness()

@@ -7,13 +7,12 @@ from itertools import count
 
 import pytest
 
-from barnabas.storage.log_notes import (
+from barnabas.storage.notes.missing_start_note import (
     MISSING_START_FILE,
-    SEGMENTS_FILE,
-    SegmentNote,
     read_missing_start,
     write_missing_start,
 )
+from barnabas.storage.notes.segment_notes import SEGMENTS_FILE, SegmentNote
 from barnabas.system.disk import OsDisk
 from harness.waiting import poll
 from tests.cluster import requests

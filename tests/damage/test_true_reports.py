@@ -6,7 +6,8 @@ import shutil
 import pytest
 
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
-from barnabas.storage.log_notes import MISSING_START_FILE, SYNCED_FILE
+from barnabas.storage.notes.missing_start_note import MISSING_START_FILE
+from barnabas.storage.notes.synced_note import SYNCED_FILE
 from harness.waiting import wait_until
 from tests.backup.support import take
 from tests.cluster import requests

@@ -185,7 +185,8 @@ def failing_allocations_of_a_first_batch():
             outcomes.add((served is not None, log.directory.online))
             if log.directory.online:
                 expected = (2, None) if served is None else (3, 2)
-                assert (log.log_end_offset, log.producers.open_transaction_start(5)) == expected
+                state = log.producers.producers.get(5)
+                assert (log.log_end_offset, state and state.txn_first_offset) == expected
                 assert (log.first_unstable_offset is None) == (served is None)
                 assert sizes(broker) == [log.segments.active.size]
         if served is not None:

@@ -149,7 +149,7 @@ def test_a_batch_is_refused_if_its_marker_arrives_while_it_awaits_admission(
     steady.end_transaction(ended, **PRODUCER | {"producer_epoch": marker_epoch})
     coordinator.respond()
     assert [code for code, _ in results()] == [ErrorCode.INVALID_TXN_STATE * (n == ended) for n in (0, 1)]
-    assert steady.broker.partition("t", ended).log.producers.open_transaction_start(5) is None
+    assert steady.broker.partition("t", ended).log.producers.producers[5].txn_first_offset is None
     assert not coordinator.waiting
 
 

@@ -10,7 +10,7 @@ from barnabas.protocol.frames import (
     decode_request_header,
     decode_response_header,
     encode_request_header,
-    response_prefix,
+    response_header_packer,
 )
 from tests.golden.exchanges import Exchange, load, noted
 
@@ -58,7 +58,7 @@ def check_response(exchange: Exchange) -> None:
     response, end = spec.response.decode_from(frame, exchange.version, body)
     assert end == len(frame), f"{len(frame) - end} bytes left behind {response!r}"
     assert response.encode(exchange.version) == bytes(frame[body:])
-    assert response_prefix(exchange.key, exchange.version, correlation_id) == bytes(frame[:body])
+    assert response_header_packer(exchange.key, exchange.version)(correlation_id) == bytes(frame[:body])
 
 
 def test_every_version_of_the_scripted_apis_was_captured() -> None:

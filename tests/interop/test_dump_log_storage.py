@@ -39,7 +39,7 @@ def test_kafka_dump_log_accepts_our_segments_indexes_and_producer_snapshots(tmp_
         if number == 100:
             log.truncation.truncate_to(log.log_end_offset - 7)
             sequence = log.producers.producers[5].last_sequence + 1
-            if log.producers.open_transaction_start(5) is not None:
+            if (state := log.producers.producers.get(5)) and state.txn_first_offset is not None:
                 log.append([marker(5, commit=False)], leader_epoch=2, origin=AppendOrigin.COORDINATOR)
     log.close()
     judged = sorted(Path(harness.path).iterdir())

@@ -201,7 +201,8 @@ def test_an_unreadable_file_is_reported_as_a_slice_failure_and_a_reset_is_not(se
 def test_an_uncached_slice_waits_for_a_reader_thread_while_cached_ones_are_sent(server, tmp_path):
     with closing(OsDisk().open(str(tmp_path / "cold"), create=True)) as cold:
         cold.truncate(MIB)  # a hole is not in the page cache until it is read
-        if not PageCache().has_cachestat or cold.is_cached(0, MIB):
+        (cache := PageCache()).holds(cold.fileno(), 0, MIB)
+        if cache._call is None or cold.is_cached(0, MIB):
             pytest.skip("this system cannot tell what is in the page cache")
         reads = queue.SimpleQueue()
         server.running.reactor.cold_reads = ColdReads(

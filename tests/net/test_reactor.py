@@ -72,11 +72,11 @@ def test_a_connection_reports_its_id_addresses_listener_and_traffic() -> None:
         (connection,) = handler.opened
         port = client.socket.getsockname()[1]
         assert connection.id == f"127.0.0.1:{listener.port}-127.0.0.1:{port}-0"
-        assert (connection.peer_host, connection.local_port) == ("127.0.0.1", listener.port)
+        assert (connection.peer_host, connection.local[1]) == ("127.0.0.1", listener.port)
         assert connection.listener_name == "EXTERNAL"
         statistics = running.on_loop(running.reactor.statistics)
         assert statistics.listeners[0].bytes_received == statistics.listeners[0].bytes_sent == 5
-        assert running.on_loop(running.reactor.connection_statistics)[0].requests_received == 1
+        assert running.on_loop(running.reactor.connections)[0].requests_received == 1
 
 
 @pytest.mark.parametrize(
@@ -426,11 +426,9 @@ def test_incomplete_frames_hold_little_memory() -> None:
         clients = [Client(listener) for _ in range(200)]
         for client in clients:
             client.socket.sendall((99 * MIB).to_bytes(4, "big") + bytes(1000))
-        while (
-            sum(c.input_bytes_held for c in running.on_loop(running.reactor.connection_statistics)) < 200_000
-        ):
+        while sum(c._input.waiting_bytes for c in running.on_loop(running.reactor.connections)) < 200_000:
             pass
-        held = sum(c.input_bytes_held for c in running.on_loop(running.reactor.connection_statistics))
+        held = sum(c._input.waiting_bytes for c in running.on_loop(running.reactor.connections))
         assert held <= 200 * 1000
         assert good.ask(b"x") == b"x"
         for client in clients:

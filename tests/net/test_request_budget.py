@@ -24,7 +24,7 @@ def test_concurrent_requests_exceed_the_memory_budget_by_at_most_one_request(
     held = []
 
     def measure(connection, frame):
-        held.append(sum(one.input_bytes_held for one in running.reactor.connection_statistics()))
+        held.append(sum(one._input.waiting_bytes for one in running.reactor.connections()))
         connection.respond([frame[-8:]])
 
     def send(seed):

@@ -13,7 +13,8 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.native import extension
 from barnabas.net.local_client import ask, socket_path
-from barnabas.net.output import BULK_TURN_BYTES, COPY_ALL, OutputCounters, OutputQueue, Progress
+from barnabas.net.output import BULK_TURN_BYTES, COPY_ALL, OutputQueue, Progress
+from barnabas.net.output_counters import OutputCounters
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.system.disk import OsDisk, OsFile
 from barnabas.system.page_cache import PageCache

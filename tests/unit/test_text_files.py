@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from barnabas.base.text import C_COMMENTS, TOML_COMMENTS, NotTextError, checked_text, decode_text
+from barnabas.base.text import NotTextError, decode_text
 from barnabas.cli.root import root
 from barnabas.config.settings import SettingsError, load_settings
 from barnabas.exploration import options
@@ -189,15 +189,16 @@ def test_corrupt_utf_16_is_refused_with_its_line(end):
 
 
 @pytest.mark.parametrize(
-    ("comments", "text"),
+    ("name", "text"),
     [
-        (C_COMMENTS, '/*\n*/ a="\\" // \udce9"'),
-        (C_COMMENTS, "// '\na='/* \udce9 */'"),
-        (TOML_COMMENTS, "# \udce9\na = '# \udce9'"),
-        (TOML_COMMENTS, 'a = """\n# \udce9"""'),
-        (TOML_COMMENTS, "a = '''\n# \udce9'''"),
+        ("jaas.conf", b'/* \xe9\n*/ KafkaServer { M required a="\\" // \xe9"; };'),
+        ("jaas.conf", b"// '\nKafkaServer { M required a='/* \xe9 */'; };"),
+        ("seed.toml", b"# \xe9\r\na = '# \xe9'"),
+        ("seed.toml", b'a = """\n# \xe9"""'),
+        ("seed.toml", b"# \xe9\ncaf\xe9 = 1"),
     ],
 )
-def test_no_comment_starts_inside_a_string(comments, text):
-    with pytest.raises(NotTextError, match="line 2 "):
-        checked_text(text, comments)
+def test_no_comment_starts_inside_a_string(tmp_path, name, text):
+    (tmp_path / name).write_bytes(text)
+    with pytest.raises(ERRORS, match="line 2 is not UTF-8"):
+        FILES[name][1](tmp_path / name)

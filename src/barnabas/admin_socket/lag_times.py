@@ -103,9 +103,9 @@ def first_waiting(services: BrokerServices, partition: Partition, offset: int) -
     for _ in range(_BATCHES_MAX):
         if partition.state is not PartitionState.ONLINE or offset < partition.log.local_log_start_offset:
             break
-        bound, may_wait = partition.high_watermark_metadata(), not disk_waits.tries_max
+        bound, may_block = partition.high_watermark_metadata(), not disk_waits.tries_max
         try:
-            data = partition.log.read(offset, bound, HEADER_BYTES, include_aborted=True, may_wait=may_wait)
+            data = partition.log.read(offset, bound, HEADER_BYTES, include_aborted=True, may_block=may_block)
         except ColdReadError as cold:
             yield from disk_waits.wait(cold, None)
             continue

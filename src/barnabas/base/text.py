@@ -8,15 +8,9 @@ from typing import Final
 
 import webencodings
 
-# For `checked_text`. Each pattern also matches quoted strings, because no comment starts inside one.
-C_COMMENTS: Final = r""""(?:[^"\\\r\n]|\\.)*+"|'(?:[^'\\\r\n]|\\.)*+'|(//[^\r\n]*|/\*.*?\*/)"""
-TOML_COMMENTS: Final = (
-    r'''"""(?:[^\\]|\\.)*?"{3,5}|"(?:[^"\\\n]|\\.)*+"|''' r"""'''.*?'{3,5}|'[^'\n]*'|(#[^\n]*)"""
-)
-ALL_BUT_NUL: Final = r"([^\0]+)"
-
 # UTF-32, and UTF-16 without a byte order mark, decode to text that is full of NULs.
 _NOT_TEXT: Final = "[\0\udc80-\udcff]"
+_MARK: Final = "NotUtf8InLine"
 
 
 class NotTextError(ValueError):
@@ -44,22 +38,37 @@ def decode_escaped(data: bytes) -> str:
     return text
 
 
-def checked_text(text: str, exempt: str | None = None) -> str:
-    """Return `text`, or raise NotTextError for its first NUL or surrogate escape.
-
-    Args:
-        exempt: a regular expression. Whatever its first group matches is not checked.
-    """
-    if not re.search(_NOT_TEXT, text):
-        return text
-    checked = text if exempt is None else re.sub(exempt, _blank_first_group, text, flags=re.DOTALL)
-    if found := re.search(_NOT_TEXT, checked):
+def checked_text(text: str) -> str:
+    """Return `text`, or raise NotTextError for its first NUL or surrogate escape."""
+    if found := re.search(_NOT_TEXT, text):
         raise NotTextError(_last_line(text[: found.start()]))
     return text
 
 
-def _blank_first_group(found: re.Match[str]) -> str:
-    return found[0] if found[1] is None else " " * len(found[0])
+def without_nul(text: str) -> str:
+    """Return `text`, which may have surrogate escapes, or raise NotTextError for its first NUL."""
+    if (position := text.find("\0")) >= 0:
+        raise NotTextError(_last_line(text[:position]))
+    return text
+
+
+def marked_text(text: str) -> str:
+    """Return `text` for a parser, with a word that names the line in place of bytes that are not UTF-8.
+
+    A comment may be in any encoding, because the parser drops it. Call `check_parsed` on what it keeps.
+
+    Raises:
+        NotTextError: the text has a NUL.
+    """
+    lines = enumerate(re.split("(?<=\n)|(?<=\r)(?!\n)", without_nul(text)), 1)
+    return "".join(re.sub(f"{_NOT_TEXT}+", f"{_MARK}{number}x", line) for number, line in lines)
+
+
+def check_parsed[Values](values: Values) -> Values:
+    """Return what a parser made of `marked_text`, or raise NotTextError if its repr has a mark."""
+    if lines := re.findall(f"{_MARK}([0-9]+)x", repr(values)):
+        raise NotTextError(min(map(int, lines)))
+    return values
 
 
 def _last_line(text: str) -> int:

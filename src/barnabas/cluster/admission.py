@@ -28,7 +28,7 @@ from barnabas.metadata.image import (
 )
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.letter_case import as_in_metadata
-from barnabas.storage.loading.directory_check import partitions_in
+from barnabas.storage.loading.partition_listing import partitions_in
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, parse_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id

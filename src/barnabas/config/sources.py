@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, NamedTuple
 
-from barnabas.base.text import ALL_BUT_NUL, NotTextError, checked_text, decode_escaped
+from barnabas.base.text import NotTextError, checked_text, decode_escaped, without_nul
 from barnabas.config.definitions import broker_definition
 from barnabas.config.java_properties import numbered_properties
 
@@ -62,14 +62,14 @@ def may_exist(path: str, read_text: ReadText) -> bool:
     return True
 
 
-def read_file(path: str, read_text: ReadText, exempt: str | None = None) -> str:
+def read_file(path: str, read_text: ReadText, check: Callable[[str], str] = checked_text) -> str:
     """Return a file's text, or raise SettingsError.
 
     Args:
-        exempt: the parts that need not be text, as for `checked_text`.
+        check: returns the text to use, or raises NotTextError.
     """
     try:
-        return checked_text(read_text(path), exempt)
+        return check(read_text(path))
     except OSError as error:
         raise SettingsError(f"cannot read {path}: {error.strerror or error}") from None
     except ValueError as error:
@@ -91,7 +91,7 @@ def from_file(
         used: other keys than Kafka's whose values become settings.
         is_literal: whether a key's value is used as it is, although its bytes are not UTF-8.
     """
-    content = read_file(path, read_text, ALL_BUT_NUL)
+    content = read_file(path, read_text, without_nul)
     # Java's syntax would take these characters for a key or for part of a value, and lose the setting.
     for line, text in enumerate(re.split("\r\n?|\n", content), 1):
         if text.lstrip(" \t\f").startswith(("\ufeff", "\u200b", "\xa0")):

@@ -36,7 +36,7 @@ from barnabas.metadata.snapshot_records import (
     register_controller_record,
 )
 from barnabas.protocol import messages
-from barnabas.storage.loading.directory_check import new_incarnation_id
+from barnabas.storage.loading.last_use import new_incarnation_id
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

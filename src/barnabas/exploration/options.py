@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from barnabas.base.text import TOML_COMMENTS, checked_text
+from barnabas.base.text import check_parsed, marked_text
 from barnabas.config.sources import read_text_file
 from barnabas.exploration.judging.roles import parse_roles
 from barnabas.exploration.planning.plan import Scope, parse_kinds
@@ -116,7 +116,7 @@ def _table_of(path: Path) -> dict[str, Any] | None:
 
     Return None if the file has no table for them.
     """
-    table: Any = tomllib.loads(checked_text(read_text_file(str(path)), TOML_COMMENTS))
+    table: Any = check_parsed(tomllib.loads(marked_text(read_text_file(str(path)))))
     if path.name == "barnabas.toml":
         arguments.fields("the file", table, _FILES[path.name])
     else:

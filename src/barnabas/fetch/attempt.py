@@ -18,5 +18,5 @@ class ReadAttempt:
     own_checks: OwnChecks = field(default_factory=dict)
 
     @property
-    def may_wait(self) -> bool:
+    def may_block(self) -> bool:
         return self.deferrals_left <= 0

@@ -211,7 +211,7 @@ class FetchReader:
         max_bytes, min_one_message = min(request.max_bytes, left_bytes), used_bytes == 0
         if trace:
             trace.partition, trace.left_bytes = partition, left_bytes
-        may_wait = attempt.may_wait
+        may_block = attempt.may_block
         own = attempt.own_checks if self._verifies_all or partition.log.corruption is not None else None
         if not params.is_from_follower:
             client = params.client_metadata
@@ -220,7 +220,7 @@ class FetchReader:
                 if preferred is not None and preferred != self._local_id:
                     return _redirect(partition, request, preferred, trace)
             return partition.read(
-                request, params, max_bytes, min_one_message, may_wait=may_wait, own_checks=own, trace=trace
+                request, params, max_bytes, min_one_message, may_block=may_block, own_checks=own, trace=trace
             )
 
         error = partition.access_error(request.current_leader_epoch, only_leader=True)
@@ -241,7 +241,7 @@ class FetchReader:
         if is_throttled or not is_local:
             max_bytes, min_one_message = 0, False
         result = partition.read(
-            request, params, max_bytes, min_one_message, may_wait=may_wait, own_checks=own, trace=trace
+            request, params, max_bytes, min_one_message, may_block=may_block, own_checks=own, trace=trace
         )
         if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
             moved_away = ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE

@@ -32,8 +32,8 @@ from barnabas.protocol.control_records import ControlType
 from barnabas.protocol.record_batch import (
     BatchHeader,
 )
-from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
+from barnabas.storage.notes import synced_note
 from barnabas.storage.producer_state.snapshots import offsets_in
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
@@ -239,7 +239,7 @@ def known_end(disk: Disk, path: str) -> int:
     ends = [snapshot.end_offset for snapshot in list_snapshots(disk, path)]
     if disk.exists(f"{os.path.dirname(path)}/{CLEAN_SHUTDOWN_FILE}"):
         ends += offsets_in(disk.list_dir(path))  # Apache Kafka too writes one as it closes the log
-    synced = log_notes.read_synced(disk, path, epoch)
+    synced = synced_note.read_synced(disk, path, epoch)
     return max([synced.end if synced else 0, *ends])
 
 

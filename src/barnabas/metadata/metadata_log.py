@@ -40,13 +40,13 @@ from barnabas.metadata.snapshots import (
 from barnabas.metadata.takeover import check_features, check_first_features, check_image, check_quorum
 from barnabas.protocol import messages
 from barnabas.protocol.control_records import ControlType
-from barnabas.storage import log_notes
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, open_log
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import synced_note
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.quarantine import quarantine, quarantined_bytes
 from barnabas.storage.segment_cache import SegmentCache
@@ -253,7 +253,7 @@ class MetadataLog:
         )
         try:
             # The clean shutdown marker outlasts a startup's first appends, so its snapshot proves no sync.
-            noted = log_notes.read_synced(directory.disk, self._path, log_notes.NO_RUN)
+            noted = synced_note.read_synced(directory.disk, self._path, synced_note.NO_RUN)
             opening.unproven_from = max(covered, noted.end if noted else 0)
             return open_log(opening).log
         except OSError as error:
@@ -275,7 +275,7 @@ class MetadataLog:
         disk = self._directory.disk
         before = read_quorum_state(disk, self._path) or QuorumState()
         self.epoch = max(before.leader_epoch, self._last_epoch) + 1
-        self._opened.run = self.epoch
+        self._opened.run_number = self.epoch
         data_version = 1 if self._quorum.kraft_version >= 1 else 0
         state = QuorumState(leader_id=self.node_id, leader_epoch=self.epoch, data_version=data_version)
         try:

@@ -23,7 +23,6 @@ counts as idle, so that a disk that hangs cannot collect the connections of clie
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import Enum, auto
 
 from barnabas.base.errors import ProtocolError
@@ -35,9 +34,9 @@ from barnabas.net.connection_output import ConnectionOutput, OutputState, releas
 from barnabas.net.contracts import ConnectionHandler, ConnectionLoop, Part, SaslState, Transport
 from barnabas.net.frame_reader import FrameReader
 from barnabas.net.listener_traffic import ListenerTraffic
-from barnabas.net.output import SliceCutError, SliceError
 from barnabas.net.pipeline import Pipeline
 from barnabas.net.request_budget import RequestBudget
+from barnabas.net.slice_copy import SliceCutError, SliceError
 from barnabas.net.transfer import SentRecords, Transfer, transfer_of
 from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP
 from barnabas.system.region import LeasedFile
@@ -69,21 +68,6 @@ TRANSITIONS = {
     ConnectionState.DRAINING: frozenset((ConnectionState.CLOSED,)),
     ConnectionState.CLOSED: frozenset[ConnectionState](),
 }
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ConnectionStatistics:
-    id: str
-    listener_name: str
-    state: ConnectionState
-    requests_received: int
-    bytes_received: int
-    bytes_sent: int
-    request_in_hand: bool
-    waiting_requests: int
-    input_bytes_held: int
-    output_bytes_waiting: int
-    idle_ms: int
 
 
 class Connection:
@@ -184,10 +168,6 @@ class Connection:
         return self.peer[0]
 
     @property
-    def local_port(self) -> int:
-        return self.local[1]
-
-    @property
     def peer_distinguished_name(self) -> str | None:
         return self.transport.peer_distinguished_name
 
@@ -227,21 +207,6 @@ class Connection:
             size_bytes += queue.heap_bytes + len(queue) * FRAME_OVERHEAD_BYTES
             size_bytes += self.transport.retry_bytes
         return size_bytes
-
-    def statistics(self) -> ConnectionStatistics:
-        return ConnectionStatistics(
-            id=self.id,
-            listener_name=self.listener_name,
-            state=self._state,
-            requests_received=self.requests_received,
-            bytes_received=self.bytes_received,
-            bytes_sent=self.bytes_sent,
-            request_in_hand=self.is_busy or self.requests_in_flight > 0,
-            waiting_requests=len(self._input.frames or ()),
-            input_bytes_held=self._input.waiting_bytes,
-            output_bytes_waiting=self._output.waiting_bytes,
-            idle_ms=self._loop.now_ms - self.active_ms,
-        )
 
     def transfer(self) -> Transfer | None:
         if self.sent_records is None or not self.is_open:

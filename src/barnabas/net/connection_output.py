@@ -18,8 +18,8 @@ from barnabas.net.output import (
     THREAD_BYTES_MIN,
     OutputQueue,
     Progress,
-    copy_head,
 )
+from barnabas.net.slice_copy import copy_head
 from barnabas.system.region import FileSlice
 
 SMALL_RESPONSES_MS = 1000

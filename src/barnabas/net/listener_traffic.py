@@ -6,7 +6,8 @@ Per-request counters live in each connection and are added here when it closes, 
 from typing import TYPE_CHECKING
 
 from barnabas.net.listener_config import STAGING_BYTES, FetchMode, ListenerConfig
-from barnabas.net.output import COPY_ALL, OutputCounters
+from barnabas.net.output import COPY_ALL
+from barnabas.net.output_counters import OutputCounters
 from barnabas.system.worker import RunBlocking
 from barnabas.timing.token_bucket import Bucket
 

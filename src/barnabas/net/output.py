@@ -16,19 +16,19 @@ Every slice is released exactly once: when it is sent or copied, or by `discard`
 
 import errno
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from itertools import islice, takewhile
 
 from barnabas.net.bulk_send import BulkSend
 from barnabas.net.contracts import Part, ThreadedSend, Transport
 from barnabas.net.copied_send import CopiedSend
+from barnabas.net.output_counters import OutputCounters
+from barnabas.net.slice_copy import SliceError, copy_head, cut_error
 from barnabas.system.cold_reads import ColdReads
+from barnabas.system.disk import Buffer
 from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice, LeasedFile
 from barnabas.system.worker import RunBlocking
-
-Buffer = bytes | bytearray | memoryview
 
 SHARED_TURN_BYTES = 256 * 1024
 """What one connection may send per loop iteration while there are small responses too: 0.1 to 0.2 ms. With 1
@@ -72,19 +72,6 @@ _SOCKET_ERRNOS = frozenset(
 )
 
 
-class SliceError(Exception):
-    """A slice's file could not be read. This is a storage error, not a network error (F43)."""
-
-    def __init__(self, failed: FileSlice, cause: OSError) -> None:
-        super().__init__(f"cannot read {failed.path}: {cause}")
-        self.failed = failed
-        self.cause = cause
-
-
-class SliceCutError(Exception):
-    """A slice's file was truncated after the response was built."""
-
-
 class Progress(Enum):
     """Why sending stopped."""
 
@@ -98,24 +85,6 @@ class Progress(Enum):
     """The next bytes are being read from disk; `resume` follows (F44)."""
     SENDING = auto()
     """A sender thread is writing to the socket; `resume` follows."""
-
-
-@dataclass(slots=True, kw_only=True)
-class OutputCounters:
-    """What the connections of one listener have sent.
-
-    Attributes:
-        sends: system calls that sent from memory.
-        partial_sends: calls, including sendfile, that left something unsent.
-        send_files, zero_copy_bytes: sendfile calls and their bytes.
-        staged_bytes: bytes of slices that were copied.
-    """
-
-    sends: int = 0
-    partial_sends: int = 0
-    send_files: int = 0
-    zero_copy_bytes: int = 0
-    staged_bytes: int = 0
 
 
 class OutputQueue:
@@ -419,7 +388,7 @@ class OutputQueue:
                 raise
             raise SliceError(part, error) from error
         if sent == 0:
-            raise _cut(part, offset)
+            raise cut_error(part, offset)
         self._counters.zero_copy_bytes += sent
         return wanted, sent
 
@@ -444,7 +413,7 @@ class OutputQueue:
         except OSError as error:
             raise SliceError(part, error) from error
         if got < wanted:
-            raise _cut(part, self._offset + got)
+            raise cut_error(part, self._offset + got)
         last = len(self._parts) == 1 and self._offset + wanted == part.length
         self._counters.sends += 1
         sent = self._transport.send_parts([staging[:wanted]], not last)
@@ -510,56 +479,3 @@ class OutputQueue:
             else:
                 self.heap_bytes -= length
         self._offset = offset
-
-
-def copy_head(
-    parts: Iterable[Part], staging: memoryview, zero_copy_min_bytes: int, cold_reads: ColdReads | None
-) -> tuple[list[Buffer], list[FileSlice], int]:
-    """Read the slices among the leading parts into `staging`, so that one call can send them all.
-
-    Stops before a part that does not fit, a slice for sendfile, or one that is not cached or not verified.
-
-    Returns:
-        The bytes of each leading part, the slices among them (not released), and the size of those slices.
-
-    Raises:
-        SliceError, SliceCutError: as `OutputQueue.send`.
-    """
-    pieces: list[Buffer] = []
-    slices = []
-    start, room = 0, len(staging)
-    for part in parts:
-        if part.__class__ is FileSlice:
-            length = part.length
-            end = start + length
-            if end > room or length >= zero_copy_min_bytes:
-                break
-            piece = staging[start:end]
-            try:
-                got = part.try_read_into(0, piece)
-            except OSError as error:
-                raise SliceError(part, error) from error
-            if got != length:
-                if got is None:
-                    break
-                raise _cut(part, got)
-            pieces.append(piece)
-            slices.append(part)
-            start = end
-        else:
-            room -= len(part)
-            if room < start:
-                break
-            pieces.append(part)  # type: ignore[arg-type]
-    if slices and cold_reads is not None:
-        cold_reads.hits += len(slices)
-        for part in slices:
-            cold_reads.read_ahead(part)
-    return pieces, slices, start
-
-
-def _cut(part: FileSlice, offset: int) -> SliceCutError:
-    return SliceCutError(
-        f"{part.path} ends {part.length - offset} bytes before the slice"
-        f" of {part.length} bytes at {part.position} that was to be sent"
-    )

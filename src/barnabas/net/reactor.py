@@ -25,7 +25,7 @@ from barnabas.net.acceptor import Acceptor
 from barnabas.net.address_cache import AddressCache
 from barnabas.net.backlog import Backlog, lane_of
 from barnabas.net.bulk_send import send_spans
-from barnabas.net.connection import READ_INTEREST, Connection, ConnectionStatistics
+from barnabas.net.connection import READ_INTEREST, Connection
 from barnabas.net.contracts import ConnectionHandler, Timer, Timers, Transport
 from barnabas.net.frame_memory import FrameMemory
 from barnabas.net.host_limits import HostLimits
@@ -350,9 +350,6 @@ class Reactor:
             accept_failures=self._acceptor.failures,
             listeners=tuple(one.statistics() for one in self._acceptor.listeners if one.original is None),
         )
-
-    def connection_statistics(self) -> list[ConnectionStatistics]:
-        return [connection.statistics() for connection in self._connections.values()]
 
     # Called by connections
 

@@ -105,8 +105,6 @@ class ApiKey(IntEnum):
     UNREGISTER_CONTROLLER = 94
 
 
-_API_VERSIONS = int(ApiKey.API_VERSIONS)
-
 _NEVER = 1 << 16
 
 
@@ -121,24 +119,3 @@ class _FlexibleFrom(dict[int, int]):
 
 FLEXIBLE_FROM: Final[dict[int, int]] = _FlexibleFrom()
 """Each API's first flexible version, or a value above any int16 if it has none."""
-
-
-def request_header_version(api_key: int, api_version: int) -> int:
-    """Return 1, or 2 (with tagged fields) for flexible versions.
-
-    Raises:
-        KeyError: no such API.
-    """
-    return 2 if api_version >= FLEXIBLE_FROM[api_key] else 1
-
-
-def response_header_version(api_key: int, api_version: int) -> int:
-    """Return 0, or 1 (with tagged fields) for flexible versions.
-
-    ApiVersions always uses 0, so that a client that sent a version unknown to the broker can still read the
-    response (KIP-511).
-
-    Raises:
-        KeyError: no such API.
-    """
-    return 1 if api_version >= FLEXIBLE_FROM[api_key] and api_key != _API_VERSIONS else 0

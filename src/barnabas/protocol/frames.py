@@ -118,11 +118,6 @@ def response_header_packer(api_key: int, api_version: int) -> Callable[[int], by
     return _CORRELATION_ID.pack
 
 
-def response_prefix(api_key: int, api_version: int, correlation_id: int) -> bytes:
-    """Encode a response header."""
-    return response_header_packer(api_key, api_version)(correlation_id)
-
-
 def decode_response_header(frame: memoryview, api_key: int, api_version: int) -> tuple[int, int]:
     """Return correlation id and body offset of a response frame (without its length).
 

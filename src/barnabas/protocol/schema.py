@@ -363,12 +363,6 @@ def _read_block(file: str, first: str, lines: list[str]) -> MessageSpec:
     return _BlockReader(_parse_head(file, first), lines).read()
 
 
-def load_file(file: str) -> dict[str, MessageSpec]:
-    """Parse one catalogue file into a dict of message name to specification."""
-    specs = (_read_block(file, first, lines) for first, lines in _blocks(_text(file)))
-    return {spec.head.name: spec for spec in specs}
-
-
 @cache
 def load(name: str) -> MessageSpec:
     """Return the specification of one message.

@@ -61,7 +61,7 @@ class DiskWaits:
         """Return the bytes of a slice, which the caller releases. Raises OSError."""
         for _ in range(self.tries_max):
             try:
-                return records.read(may_wait=False)
+                return records.read(may_block=False)
             except ColdReadError as cold:
                 yield from self.wait(cold, None)
         return records.read()

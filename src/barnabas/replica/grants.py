@@ -233,7 +233,7 @@ class Grant:
         try:
             data = FetchDataInfo(start, records)
             return log_read.aborted_transactions(
-                log.segments, segment, data, log.log_end_offset, may_wait=False
+                log.segments, segment, data, log.log_end_offset, may_block=False
             )
         finally:
             records.release()

@@ -320,7 +320,7 @@ class Partition:
         max_bytes: int,
         min_one_message: bool,
         *,
-        may_wait: bool = True,
+        may_block: bool = True,
         own_checks: OwnChecks | None = None,
         trace: ReadTrace | None = None,
     ) -> FetchPartitionResult:
@@ -329,7 +329,7 @@ class Partition:
         Args:
             max_bytes: the lower of the partition's limit and what remains of the request's.
             min_one_message: return the first batch whole even above max_bytes (F7).
-            may_wait: whether it may block on the disk. If not, it raises ColdReadError (F44).
+            may_block: whether it may block on the disk. If not, it raises ColdReadError (F44).
             own_checks: see `VerifiedReader`.
             trace: gets the steps of this read, for `explain fetch`.
         """
@@ -378,7 +378,7 @@ class Partition:
                 max_bytes,
                 min_one_message=min_one_message,
                 include_aborted=is_read_committed,
-                may_wait=may_wait,
+                may_block=may_block,
                 own_checks=own_checks,
                 trace=trace.log if trace else None,
             )

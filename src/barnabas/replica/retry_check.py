@@ -78,7 +78,7 @@ class RetryCheck:
             try:
                 if partition.access_error(partition.leader_epoch, only_leader=False):
                     break  # its log may be closed
-                return _batch_at(partition.log, offset, may_wait=not tries_max)
+                return _batch_at(partition.log, offset, may_block=not tries_max)
             except ColdReadError as cold:
                 yield from self._disk_waits.wait(cold, None)
             except ApiError:
@@ -86,7 +86,7 @@ class RetryCheck:
         return None
 
 
-def _batch_at(log: Log, offset: int, *, may_wait: bool) -> FileSlice | None:
+def _batch_at(log: Log, offset: int, *, may_block: bool) -> FileSlice | None:
     if offset < log.local_log_start_offset:
         return None
-    return log.read(offset, log.log_end_offset_metadata, 0, min_one_message=True, may_wait=may_wait).records
+    return log.read(offset, log.log_end_offset_metadata, 0, min_one_message=True, may_block=may_block).records

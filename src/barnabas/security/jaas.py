@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from barnabas.base.text import C_COMMENTS
+from barnabas.base.text import NotTextError, check_parsed, marked_text
 from barnabas.config.definitions import BROKER
 from barnabas.config.java_options import expand_properties
 from barnabas.config.sources import SettingsError, read_file, read_text_file
@@ -83,7 +83,11 @@ def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, li
     try:
         path = expand_properties(location, properties)
         path = path_of_url(path) if path.startswith("file:") else path
-        return parse_jaas_file(read_file(path, read_text_file, C_COMMENTS), path, properties)
+        sections = parse_jaas_file(read_file(path, read_text_file, marked_text), path, properties)
+        check_parsed({name: [(one.name, one.options) for one in found] for name, found in sections.items()})
+        return sections
+    except NotTextError as error:
+        raise SecurityConfigError(f"cannot read {path}: {error}") from None
     except KeyError as error:
         raise SecurityConfigError(f"{JAAS_FILE}: no -D option in KAFKA_OPTS sets {error}") from None
     except SettingsError as error:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import cache
 from typing import IO, Final
 
-from barnabas.base.text import ALL_BUT_NUL, NotTextError, checked_text, decode_escaped
+from barnabas.base.text import NotTextError, decode_escaped, without_nul
 from barnabas.security.errors import SecurityConfigError
 from barnabas.system.memory_file import path_of, unnamed_file
 
@@ -74,7 +74,7 @@ def _of_properties(properties: Mapping[str, str]) -> bytes:
 
 def _text(path: str, content: bytes) -> str:
     try:
-        return checked_text(decode_escaped(content), ALL_BUT_NUL)  # the library takes names as bytes
+        return without_nul(decode_escaped(content))  # the library takes names as bytes
     except NotTextError as error:
         raise SecurityConfigError(f"cannot read {path}: {error}") from None
 

@@ -65,7 +65,7 @@ from barnabas.server.start_directories import StartDirectories
 from barnabas.server.sync_notice import log_syncing
 from barnabas.server.worker_threads import WorkerThreads
 from barnabas.storage.hung_syncs import SYNC_CHECK_MS, HungSyncs
-from barnabas.storage.loading import directory_check
+from barnabas.storage.loading import last_use
 from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -409,7 +409,7 @@ class Broker:
         self._logs.start(report)
         self._expiry_hold.check()
         # Only now, so that a clean shutdown marker never belongs to an older run than the lock file.
-        directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
+        last_use.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
 
     def _make_dynamic_configs(self) -> None:
         settings, role = self._settings, self._role

@@ -42,7 +42,7 @@ from barnabas.server.component_configs import socket_buffer_bytes
 from barnabas.server.peer_security import PeerSecurity
 from barnabas.server.start_directories import StartDirectories
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
-from barnabas.storage.loading.directory_check import new_incarnation_id
+from barnabas.storage.loading.last_use import new_incarnation_id
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.worker import RunBlocking, run_inline

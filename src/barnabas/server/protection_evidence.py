@@ -18,7 +18,7 @@ from barnabas.server.downtime import read_clock
 from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.checkpoint_file import HIGH_WATERMARK_FILE, RECOVERY_POINT_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
-from barnabas.storage.loading.directory_check import partitions_in
+from barnabas.storage.loading.partition_listing import partitions_in
 from barnabas.storage.log_config import DEFAULT_RETENTION_MS, LogConfig
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.segment_age import read_max_timestamp

@@ -30,7 +30,7 @@ from barnabas.server import component_configs as configs
 from barnabas.server.directory_failures import refuse_missing_directory, usable_directories
 from barnabas.server.remembered_protections import RememberedProtections
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
-from barnabas.storage.loading import directory_check
+from barnabas.storage.loading import duplicate_partitions, format_check, last_use, partition_listing
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
@@ -88,7 +88,7 @@ class StartDirectories:
         if not self._settings.boolean("remote.log.storage.system.enable"):
             check_not_tiered(image)
         known = image.brokers.get(self._settings.node_id)
-        if known is None or not directory_check.is_own_run(known.incarnation_id):
+        if known is None or not last_use.is_own_run(known.incarnation_id):
             self._logs.find_foreign_roots(known.broker_epoch if known else -1)
         if self._protections is not None:
             used = [root for root in self._online(plan) if root not in plan.log_dirs.formatted]
@@ -106,10 +106,10 @@ class StartDirectories:
             directory = None if partition is None else directory_of(partition, self._settings.node_id)
             return None if directory is None else paths_by_id.get(directory)
 
-        self._duplicates = directory_check.find_twins(self._disk, roots, assigned, image.topic_name)
+        self._duplicates = duplicate_partitions.find_twins(self._disk, roots, assigned, image.topic_name)
         if self._settings.is_clustered:
             self._check_migrated(plan, image)
-            directory_check.check_formats(self._disk, self._logs.foreign_roots)
+            format_check.check_formats(self._disk, self._logs.foreign_roots)
             if len(self._logs.directories) > 1 and image.metadata_version < DIRECTORIES_SINCE:
                 raise MetadataError(
                     "several log directories need metadata.version 3.7-IV2 or later, or the controller could "
@@ -117,8 +117,8 @@ class StartDirectories:
                     "only one directory"
                 )
             return  # `cluster/admission.py` decides about missing data
-        if not directory_check.used_here_last(self._logs.locks, known.broker_epoch if known else -1):
-            directory_check.check_formats(self._disk, roots)
+        if not last_use.used_here_last(self._logs.locks, known.broker_epoch if known else -1):
+            format_check.check_formats(self._disk, roots)
             # Unless the last run shut down cleanly, it may be ours, ended before it wrote the lock files.
             if known is not None and known.broker_epoch in map(clean_marker_epoch, self._logs.directories):
                 _log.info(
@@ -132,7 +132,7 @@ class StartDirectories:
         """Raise MetadataError for a ZooKeeper broker's directory, unless that broker was migrated."""
         known = image.brokers.get(self._settings.node_id)
         for root in plan.of_zookeeper:
-            stored = (image.partition(*key) for key in directory_check.partitions_in(self._disk, root))
+            stored = (image.partition(*key) for key in partition_listing.partitions_in(self._disk, root))
             is_assigned = any(one is not None and self._settings.node_id in one.replicas for one in stored)
             if known.is_migrating_zk_broker if known else not is_assigned:
                 raise MetadataError(
@@ -147,11 +147,11 @@ class StartDirectories:
             return
         cluster_id = plan.log_dirs.cluster_id
         for root, lock in zip(roots, self._logs.locks, strict=False):
-            last = directory_check.cluster_of_last_use(lock, known.broker_epoch)
+            last = last_use.cluster_of_last_use(lock, known.broker_epoch)
             before = [uuid_text(one) for one in known.log_dirs if one not in ids.values()]
-            if last is not None and directory_check.differs_in_one(cluster_id, last):
+            if last is not None and last_use.differs_in_one(cluster_id, last):
                 wrong = f"has the cluster.id {cluster_id} instead of {last}"
-            elif any(directory_check.differs_in_one(uuid_text(ids[root]), one) for one in before):
+            elif any(last_use.differs_in_one(uuid_text(ids[root]), one) for one in before):
                 wrong = "has a directory.id with one wrong character"
             elif root in plan.unnamed and before and last is not None:
                 wrong = "has lost its directory.id"
@@ -169,7 +169,7 @@ class StartDirectories:
             else configs.controller_endpoint(self._settings),
             now_ms=self._clock.wall_ms(),
         )
-        directory_check.set_aside(self._disk, self._duplicates, self._entropy)
+        duplicate_partitions.set_aside(self._disk, self._duplicates, self._entropy)
         if self._protections is not None:
             self._protections.store(self._online(plan))
 

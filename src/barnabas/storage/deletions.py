@@ -9,7 +9,7 @@ import heapq
 import logging
 from collections.abc import Callable
 
-from barnabas.storage.log_notes import SYNCED_FILE, sync_start
+from barnabas.storage.notes.synced_note import SYNCED_FILE, sync_start
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking, run_inline
 

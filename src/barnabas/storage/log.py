@@ -21,7 +21,7 @@ from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol.record_batch import NO_TIMESTAMP, TIMESTAMP_TYPE_BIT, HeaderFields
-from barnabas.storage import log_notes, log_read
+from barnabas.storage import log_read
 from barnabas.storage.append_info import AppendInfo, FetchDataInfo
 from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.change_watch import ChangeWatch
@@ -42,6 +42,7 @@ from barnabas.storage.log_closing import begin_close
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_damage import FINDINGS_MAX, HOLE, WHOLE_LOG, LogDamage
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import missing_start_note, segment_notes, synced_note
 from barnabas.storage.offset_lookup import SearchProgress, TimestampOffset, find_offset_for_timestamp
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.optional_writes import warning_on_failure
@@ -119,7 +120,7 @@ class Log:
         replacement: the compacted segments that are being swapped in.
         topic_id: 16 bytes, or None for a log without partition.metadata.
         flushes: if None, an append that reaches `flush.messages` syncs before it returns.
-        run: if set, each sync and new start is recorded under this number; see `log_notes.write_synced`.
+        run_number: if set, each sync and new start is recorded under it; see `synced_note.write_synced`.
         damage: None until the log has any; see `damage_record`.
         on_damage: called when a finding is added; see `report_damage`.
         moves: rises whenever its files get another path. Work that waited compares this and not the path,
@@ -149,7 +150,7 @@ class Log:
         "proven_start",
         "remote",
         "replacement",
-        "run",
+        "run_number",
         "segment_factory",
         "segments",
         "topic",
@@ -202,7 +203,7 @@ class Log:
         self.topic_id_stored = topic_id_stored
         self.topic_id_durable = topic_id_durable
         self.flushes: FlushTaker | None = None
-        self.run: int | None = None
+        self.run_number: int | None = None
         self._synced_file: DiskFile | None = None
         self._release_pauses = 0
         self.moves = 0
@@ -337,7 +338,7 @@ class Log:
         *,
         min_one_message: bool = False,
         include_aborted: bool = False,
-        may_wait: bool = True,
+        may_block: bool = True,
         own_checks: OwnChecks | None = None,
         trace: LogTrace | None = None,
     ) -> FetchDataInfo:
@@ -349,10 +350,10 @@ class Log:
             max_bytes: may end the slice inside a batch.
             min_one_message: return the whole first batch even above max_bytes (KIP-74).
             include_aborted: also return the aborted transactions of the range (F17).
-            may_wait, own_checks, trace: see `VerifiedReader`. The slice has only verified batches (F48).
+            may_block, own_checks, trace: see `VerifiedReader`. The slice has only verified batches (F48).
 
         Raises:
-            ColdReadError: the read would wait for the disk and `may_wait` is false (F44).
+            ColdReadError: the read would wait for the disk and `may_block` is false (F44).
             ApiError: OFFSET_OUT_OF_RANGE outside [log start, log end], CORRUPT_MESSAGE.
         """
         self.directory.check()
@@ -366,7 +367,7 @@ class Log:
             data = FetchDataInfo(start_metadata)
         else:
             try:
-                reader = VerifiedReader(self, may_wait, own_checks, trace)
+                reader = VerifiedReader(self, may_block, own_checks, trace)
                 found = reader.find(start_offset, max_bytes)
                 if found is None:
                     if start_offset < self.segments.first.base_offset:
@@ -378,7 +379,7 @@ class Log:
                             max_bytes,
                             min_one_message=min_one_message,
                             include_aborted=include_aborted,
-                            may_wait=may_wait,
+                            may_block=may_block,
                         )
                     data = FetchDataInfo(self.log_end_offset_metadata)
                 else:
@@ -396,7 +397,7 @@ class Log:
             except OSError as error:
                 raise self.directory.failed(error, f"reading {self.name}") from error
         if include_aborted:
-            self._add_aborted(data, segment, may_wait)
+            self._add_aborted(data, segment, may_block)
         return data
 
     def _remote_tier(self) -> RemoteTier:
@@ -412,7 +413,7 @@ class Log:
         """See `BatchSource`."""
         return check_ahead(self, records, span, length)
 
-    def _add_aborted(self, data: FetchDataInfo, segment: LogSegment | None, may_wait: bool) -> None:
+    def _add_aborted(self, data: FetchDataInfo, segment: LogSegment | None, may_block: bool) -> None:
         data.aborted_transactions = []
         if data.records is not None:
             assert segment is not None
@@ -422,7 +423,7 @@ class Log:
                     segment,
                     data,
                     self.log_end_offset,
-                    may_wait=may_wait,
+                    may_block=may_block,
                 )
             except (ColdReadError, ApiError) as error:
                 data.records.release()
@@ -765,7 +766,7 @@ class Log:
         else:
             self.segment_factory.trim(active)
             active.seal()
-            log_notes.add_segment(self.directory.disk, active, base_offset)
+            segment_notes.add_segment(self.directory.disk, active, base_offset)
             self.durability.sealed(active, end)
         segment = self.segment_factory.new(base_offset, self.config)
         self.durability.names_unsynced = True
@@ -822,8 +823,10 @@ class Log:
         rest = range(offset, damage.missing_start.stop) or range(0)
         try:
             # Retention must work on a full disk.
-            with warning_on_failure(f"write {self.path}/{log_notes.MISSING_START_FILE}", only_if_full=True):
-                log_notes.write_missing_start(self.directory.disk, self.path, rest)
+            with warning_on_failure(
+                f"write {self.path}/{missing_start_note.MISSING_START_FILE}", only_if_full=True
+            ):
+                missing_start_note.write_missing_start(self.directory.disk, self.path, rest)
         except OSError as error:
             raise self.directory.failed(error, f"deleting records of {self.name}") from error
         damage.missing_start = rest
@@ -957,19 +960,21 @@ class Log:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{self.path} is missing")
         point = self.recovery_point
         is_same_log = self.durability.finish(work)
-        if self.recovery_point > point and self.run is not None:
+        if self.recovery_point > point and self.run_number is not None:
             self.note_offsets()
         if self.durability.held is not None:
             self._release(work.log_end if is_same_log else None)
 
     def note_offsets(self) -> None:
         """Record the log start offset with a checksum, and with `run` the recovery point."""
-        run, end = (log_notes.NO_RUN, 0) if self.run is None else (self.run, self.recovery_point)
+        run, end = (
+            (synced_note.NO_RUN, 0) if self.run_number is None else (self.run_number, self.recovery_point)
+        )
         try:
-            file = self._synced_file = self._synced_file or log_notes.open_synced(
+            file = self._synced_file = self._synced_file or synced_note.open_synced(
                 self.directory.disk, self.path
             )
-            file.write_at(0, [log_notes.encode_synced(run, self.log_start_offset, end)])
+            file.write_at(0, [synced_note.encode_synced(run, self.log_start_offset, end)])
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
                 raise self.directory.failed(error, f"flushing {self.name}") from error

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from barnabas.storage import log_notes
 from barnabas.storage.flush.work import FlushWork
+from barnabas.storage.notes import segment_notes
 from barnabas.storage.partition_metadata import write_topic_id
 from barnabas.system.disk import FileReplacements
 
@@ -22,7 +22,7 @@ def begin_close(log: Log, replacements: FileReplacements | None = None) -> Flush
     The argument and the result are as for `Log.begin_flush`. Call `Log.abandon` last.
     """
     log.directory.check()
-    log.run = None  # the checkpoint will have its end
+    log.run_number = None  # the checkpoint will have its end
     if not log.config.remote_storage_enable:
         log.deleter.delete_segments_before_start()  # startup takes any that it finds for put back
     try:
@@ -30,7 +30,7 @@ def begin_close(log: Log, replacements: FileReplacements | None = None) -> Flush
             _write_idle(log)
             return None
         if log.log_start_offset and log.config.compact:  # see `sort_early_segments`
-            log_notes.forget_segments_before(log.directory.disk, log.path, log.segments.first.base_offset)
+            segment_notes.forget_segments_before(log.directory.disk, log.path, log.segments.first.base_offset)
         log.producers.take_snapshot()
         # The one that recovery wrote is not synced, so it must not outlast a clean shutdown.
         log.producers.drop_stray_snapshots(log.segments.base_offsets)
@@ -38,7 +38,7 @@ def begin_close(log: Log, replacements: FileReplacements | None = None) -> Flush
         active = log.segments.active
         active.finish_indexes()
         if active.may_have_aborts and log.directory.disk.exists(active.index_paths()[-1]):
-            log_notes.add_segment(log.directory.disk, active, -1)
+            segment_notes.add_segment(log.directory.disk, active, -1)
     except OSError as error:
         raise log.directory.failed(error, f"closing {log.name}") from error
     # The new snapshot's name must be durable before the clean shutdown marker is.

@@ -19,7 +19,6 @@ from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.scheduler import FlushScheduler
 from barnabas.storage.letter_case import TopicNameFor, ignores_case
-from barnabas.storage.loading.directory_check import used_here_last
 from barnabas.storage.loading.directory_loading import (
     DirectoryLoading,
     LoadedDirectory,
@@ -27,6 +26,7 @@ from barnabas.storage.loading.directory_loading import (
     LogOpening,
     OnlyCopy,
 )
+from barnabas.storage.loading.last_use import used_here_last
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -207,7 +207,7 @@ class LogManager:
         """
         self.lock_directories()
         self.recovery = RecoveryProgress(progress)
-        self.registry.run = self.only_copy.run if self.only_copy else None
+        self.registry.run_number = self.only_copy.run if self.only_copy else None
         opening = self._opening()
         loadings = {
             directory.path: DirectoryLoading(directory, LoadedDirectory(), opening, self.recovery)

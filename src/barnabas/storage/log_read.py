@@ -48,12 +48,12 @@ def aborted_transactions(
     data: FetchDataInfo,
     log_end_offset: int,
     *,
-    may_wait: bool = True,
+    may_block: bool = True,
 ) -> list[AbortedTransaction]:
     """Return the aborted transactions that overlap `data`, and possibly more, as Kafka does (F17).
 
     Raises:
-        ColdReadError: an index is not cached and `may_wait` is false (F44).
+        ColdReadError: an index is not cached and `may_block` is false (F44).
     """
     found: list[AbortedTransaction] = []
     offset_metadata = data.offset_metadata
@@ -62,11 +62,11 @@ def aborted_transactions(
     if higher is None and not segment.may_have_aborts:
         return found
     upper = higher.base_offset if higher is not None else log_end_offset
-    if entry := segment.index_at_position(end, may_wait).entry_at_or_after(end):
+    if entry := segment.index_at_position(end, may_block).entry_at_or_after(end):
         upper = min(upper, offset_beyond(segment, end, *entry))
     current: LogSegment | None = segment
     while current is not None:
-        if not may_wait:
+        if not may_block:
             current.require_transaction_index()
         if current.transaction_index.collect(offset_metadata.message_offset, upper, found):
             break

@@ -46,7 +46,7 @@ class LogRegistry:
     Attributes:
         logs: the open logs; read-only for callers.
         damaged: those that are damaged, and the logs that could not be opened.
-        run: see `Log.run`.
+        run_number: see `Log.run_number`.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
         config: replaced when the broker's configs change.
         group_commit: syncs logs that reach `flush.messages`; must be stopped at shutdown.
@@ -81,7 +81,7 @@ class LogRegistry:
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
         self.damaged = DamagedLogs(self, disk, run_blocking)
-        self.run: int | None = None
+        self.run_number: int | None = None
         self.high_watermarks: dict[tuple[str, int], int] = {}
         # Set by the replica layer. Nothing expires in a partition for which it returns None.
         self.retention_high_watermark: Callable[[TopicPartition], int | None] = lambda _: None
@@ -191,7 +191,7 @@ class LogRegistry:
     def add(self, key: TopicPartition, opened: Log) -> None:
         self.logs[key] = opened
         opened.flushes = self.group_commit
-        opened.run = self.run
+        opened.run_number = self.run_number
         self.damaged.watch(key, opened)
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
@@ -270,7 +270,7 @@ class LogRegistry:
             self.made_future_logs.forget(key)
         self.high_watermarks.pop(key, None)
         self.damaged.conditions.pop(key, None)
-        gone.run = gone.on_damage = None  # a sync or a read may still finish
+        gone.run_number = gone.on_damage = None  # a sync or a read may still finish
         self.checkpoints.forget_cleaned(key, gone.directory)
         self.stale.add(key)
         gone.directory.log_count -= 1

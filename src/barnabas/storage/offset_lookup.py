@@ -136,7 +136,7 @@ def _confirm_ages(log: Log, scan_bytes: int | None, progress: SearchProgress | N
     due = doubtful[:_AGES_PER_STEP] if is_pausing else doubtful
     if scan_bytes is not None:
         cold_indexes.require_max_timestamps(due)
-    reader = VerifiedReader(log, may_wait=scan_bytes is None)
+    reader = VerifiedReader(log, may_block=scan_bytes is None)
     cold: ColdReadError | None = None
     try:
         for segment in due:
@@ -182,7 +182,7 @@ def _search_segment(  # noqa: PLR0917 - the last two pass through every function
     progress: SearchProgress | None,
 ) -> TimestampOffset | None:
     key = (segment, wanted.timestamp)
-    reader = VerifiedReader(log, may_wait=scan_bytes is None)
+    reader = VerifiedReader(log, may_block=scan_bytes is None)
     check_bytes = PIECE_BYTES if scan_bytes is None else scan_bytes
     start = progress.get(key) if progress else None
     if isinstance(start, TimestampOffset):

@@ -29,7 +29,7 @@ class RemoteTier(Protocol):
         *,
         min_one_message: bool,
         include_aborted: bool,
-        may_wait: bool,
+        may_block: bool,
     ) -> FetchDataInfo:
         """Read from the remote tier, as `Log.read`. Returns no records while a download is pending.
 

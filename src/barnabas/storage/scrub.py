@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 
 from barnabas.base.errors import ApiError
-from barnabas.storage import log_notes
 from barnabas.storage.indexes.aborts_check import AbortsCheck, SegmentAborts, stored_aborts
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.loading.segment_check import SegmentScan, scan_request, scan_segment
 from barnabas.storage.log import Log
+from barnabas.storage.notes import segment_notes
 from barnabas.storage.repair.epoch_before import epoch_before
 from barnabas.storage.repair.survey import Survey
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
@@ -263,7 +263,7 @@ def _correct_aborts(
         segment.sync_indexes()
         source.directory.disk.sync_dir(source.path)
         if higher := source.segments.higher(segment.base_offset):
-            log_notes.add_segment(source.directory.disk, segment, higher.base_offset)
+            segment_notes.add_segment(source.directory.disk, segment, higher.base_offset)
 
 
 def _announce(source: Log, segment: LogSegment, what: str) -> None:

@@ -254,24 +254,24 @@ class LogSegment:
             return self._pages.get(BY_POSITION, position)
         return self._offset_index
 
-    def index_at_offset(self, offset: int, may_wait: bool = True) -> OffsetIndex:
+    def index_at_offset(self, offset: int, may_block: bool = True) -> OffsetIndex:
         """Return the offset index, or the page of it for `offset`. Raises ColdReadError as `find`."""
-        return self._index_at(BY_OFFSET, offset, may_wait)
+        return self._index_at(BY_OFFSET, offset, may_block)
 
-    def index_at_position(self, position: int, may_wait: bool = True) -> OffsetIndex:
+    def index_at_position(self, position: int, may_block: bool = True) -> OffsetIndex:
         """Return the offset index, or the page of it for a file position. Raises ColdReadError as `find`."""
-        return self._index_at(BY_POSITION, position, may_wait)
+        return self._index_at(BY_POSITION, position, may_block)
 
-    def _index_at(self, field: int, value: int, may_wait: bool) -> OffsetIndex:
+    def _index_at(self, field: int, value: int, may_block: bool) -> OffsetIndex:
         if self._offset_index is None and self.sealed:
             page = None if self._pages is None else self._pages.get(field, value)
-            if page is not None or (page := self._read_page(field, value, may_wait)) is not None:
+            if page is not None or (page := self._read_page(field, value, may_block)) is not None:
                 return page
-        if not may_wait:
+        if not may_block:
             self.require_indexes()
         return self.offset_index
 
-    def _read_page(self, field: int, value: int, may_wait: bool) -> OffsetIndex | None:
+    def _read_page(self, field: int, value: int, may_block: bool) -> OffsetIndex | None:
         """Read and cache one page of the offset index; None if the whole index must be loaded instead.
 
         That is so if it is small, or needs trimming or rebuilding.
@@ -282,14 +282,14 @@ class LogSegment:
             return None
         try:
             file_bytes = leased.file.size()
-            read_at = leased.file.read_at if may_wait else partial(cold_indexes.try_read_index, leased)
+            read_at = leased.file.read_at if may_block else partial(cold_indexes.try_read_index, leased)
             if not has_pages(file_bytes):
                 return None
             if self._pages is None:
                 last = OffsetIndex.decode(
                     bytes(read_at(file_bytes - ENTRY_BYTES, ENTRY_BYTES)), self.base_offset
                 )
-                read_header = None if may_wait else partial(cold_indexes.try_read_header, self.leased)
+                read_header = None if may_block else partial(cold_indexes.try_read_header, self.leased)
                 if not last or not last_entry_fits(last, self.leased.file, self.size, read_header):
                     return None
                 self._pages = IndexPages(self.base_offset)
@@ -522,7 +522,7 @@ class LogSegment:
     def find(
         self,
         offset: int,
-        may_wait: bool = True,
+        may_block: bool = True,
         lookup: SegmentLookup | None = None,
         within: tuple[Span, ReadAt] | None = None,
     ) -> tuple[int, int] | None:
@@ -536,7 +536,7 @@ class LogSegment:
 
         Raises:
             ApiError: CORRUPT_MESSAGE.
-            ColdReadError: the index is not in memory and `may_wait` is false (F44).
+            ColdReadError: the index is not in memory and `may_block` is false (F44).
         """
         if offset > self._recent_floor:
             recent = self._recent_offsets
@@ -546,7 +546,7 @@ class LogSegment:
             positions = self._recent_positions
             position = positions[at]
             return position, (positions[at + 1] if at + 1 < len(recent) else self.size) - position
-        entry = self.index_at_offset(offset, may_wait).lookup(offset)
+        entry = self.index_at_offset(offset, may_block).lookup(offset)
         try:
             found = self._scan(entry, offset, lookup, within)
         except ApiError:

@@ -18,7 +18,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
-from barnabas.storage import log_notes
+from barnabas.storage.notes import segment_notes
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX
 from barnabas.system.disk import Disk
@@ -99,7 +99,7 @@ class SegmentReplacer:
         log.durability.names_unsynced = True
         higher = log.segments.higher(new.base_offset)
         assert higher is not None, "the active segment is never replaced"
-        log_notes.add_segment(log.segment_factory.disk, segment, higher.base_offset)
+        segment_notes.add_segment(log.segment_factory.disk, segment, higher.base_offset)
         log.places_from = max(log.places_from, higher.base_offset)
 
 

@@ -63,22 +63,22 @@ class VerifiedReader:
     """Reads one log for one request. Its methods raise OSError, ColdReadError and CORRUPT_MESSAGE.
 
     Args:
-        may_wait: whether it may block on the disk, instead of raising ColdReadError.
+        may_block: whether it may block on the disk, instead of raising ColdReadError.
         own_checks: makes it trust only the checks in there, and keep its own there for the request's retry.
         trace: gets the steps, for `explain fetch`.
     """
 
-    __slots__ = ("_guarded", "_log", "_may_wait", "_own_checks", "_trace")
+    __slots__ = ("_guarded", "_log", "_may_block", "_own_checks", "_trace")
 
     def __init__(
         self,
         log: Log,
-        may_wait: bool = True,
+        may_block: bool = True,
         own_checks: OwnChecks | None = None,
         trace: LogTrace | None = None,
     ) -> None:
         self._log = log
-        self._may_wait = may_wait
+        self._may_block = may_block
         self._own_checks = own_checks
         self._trace = trace
         self._guarded: CheckResult | None = None  # of the last lookup
@@ -112,7 +112,7 @@ class VerifiedReader:
                 with suppress(_CacheMissError):
                     leased = segment.leased
                     within = span, lambda position, size: _read_cached(leased, position, size)
-                    return segment.find(offset, self._may_wait, lookup, within)
+                    return segment.find(offset, self._may_block, lookup, within)
         result = self._check_offset(segment, offset, length)
         if result.hides_wanted:
             raise CorruptRangeError(segment, result.corruptions[-1])
@@ -155,7 +155,7 @@ class VerifiedReader:
         """Check what is not trusted of a range. Return where its sound batches end; there is at least one."""
         span = segment.verified.at_position(position)
         start = position if span is None else max(position, span.end)
-        index = None if start > position else segment.index_at_position(position + 1, self._may_wait)
+        index = None if start > position else segment.index_at_position(position + 1, self._may_block)
         check = BatchCheck(self._log, segment, Place(NO_LIMIT, start), position + length - start, index)
         result = self._run(segment, check)
         end = result.spans[-1].end if result.found else start
@@ -168,7 +168,7 @@ class VerifiedReader:
         own, key = self._own_checks, (segment, offset, self._log.durability.cuts)
         result = None if own is None else own.get(key)
         if result is None:
-            index = segment.index_at_offset(offset, self._may_wait)
+            index = segment.index_at_offset(offset, self._may_block)
             own_place = None if own is None else (own, key)
             check = BatchCheck(self._log, segment, Place(offset, NO_LIMIT), length, index, own_place)
             result = self._run(segment, check)
@@ -181,7 +181,7 @@ class VerifiedReader:
         if failed is not None and failed[:2] == key and self._own_checks is None:
             segment.failed_check = None
             return failed[2]
-        if not (self._may_wait or check.is_quick()):
+        if not (self._may_block or check.is_quick()):
             raise ColdReadError(check)
         check.request.length = min(check.request.length, CHECKED_AT_ONCE_BYTES_MAX)
         check.run_now()

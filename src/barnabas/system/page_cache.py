@@ -49,13 +49,6 @@ class PageCache:
         self._result_address = 0
         self._call: Callable[..., int] | None = None
 
-    @property
-    def has_cachestat(self) -> bool:
-        """Whether cachestat may be available; False once a call has failed."""
-        if self._range is None:
-            self._load()
-        return self._call is not None
-
     def holds(self, fd: int, position: int, length: int) -> bool:
         """Return whether a range can be read or sent without blocking on the disk.
 

@@ -169,18 +169,18 @@ class FileSlice:
     def fileno(self) -> int:
         return self.leased.file.fileno()
 
-    def read(self, offset: int = 0, length: int | None = None, *, may_wait: bool = True) -> bytes:
+    def read(self, offset: int = 0, length: int | None = None, *, may_block: bool = True) -> bytes:
         """Return the bytes, or a range of them; fewer if the file has been truncated. For the event loop.
 
         Raises:
-            ColdReadError: they are not ready, and `may_wait` is false.
+            ColdReadError: they are not ready, and `may_block` is false.
             OSError: an I/O error, or EBADMSG if they are corrupt.
         """
         buffer = memoryview(bytearray(self.length - offset if length is None else length))
         count = self.try_read_into(offset, buffer)
         if count is None:
             load = self.load(offset, min(len(buffer), self.length - offset))
-            if not may_wait:
+            if not may_block:
                 raise ColdReadError(load)
             load.run_now()
             count = self.read_loaded_into(offset, buffer)

@@ -89,13 +89,13 @@ class CachedChunk:
             )
         _ChunkCheck(self).finish(on_worker=True)
 
-    def find(self, offset: int, may_wait: bool) -> tuple[int, int]:
+    def find(self, offset: int, may_block: bool) -> tuple[int, int]:
         """Return (position, size) of the first batch that ends at or after `offset`, or (chunk size, 0)."""
         if self.failure is not None:
             raise OSError(*self.failure.args)
 
         def read_at(position: int, length: int) -> Buffer:
-            return whole.read(position, length, may_wait=may_wait)
+            return whole.read(position, length, may_block=may_block)
 
         start = self._positions[bisect_right(self._offsets, offset) - 1]
         whole = FileSlice(self.leased, 0, self.size, self)

@@ -135,7 +135,7 @@ class RemoteLog:
         *,
         min_one_message: bool,
         include_aborted: bool,
-        may_wait: bool,
+        may_block: bool,
     ) -> FetchDataInfo:
         data = FetchDataInfo(LogOffsetMetadata(start_offset, REMOTE_SEGMENT, 0))
         data.aborted_transactions = [] if include_aborted else None
@@ -152,13 +152,13 @@ class RemoteLog:
                 max_bytes,
                 min_one_message=min_one_message,
                 include_aborted=include_aborted,
-                may_wait=may_wait,
+                may_block=may_block,
             )
         index, chunk, entry = found
         cached: CachedChunk = entry.value
         try:
-            position, first_size = cached.find(start_offset, may_wait)
-            end = cached.size if end_offset >= chunk.end_offset else cached.find(end_offset, may_wait)[0]
+            position, first_size = cached.find(start_offset, may_block)
+            end = cached.size if end_offset >= chunk.end_offset else cached.find(end_offset, may_block)[0]
         except OSError as error:  # of the cache, which must not take the log directory offline
             entry.error = error
             self._context.chunks.finish(entry)

@@ -7,7 +7,7 @@ import pytest
 from barnabas.client.connection import Conversation
 from barnabas.client.errors import NotKafkaError, UnsupportedByBrokerError
 from barnabas.protocol import messages
-from barnabas.protocol.frames import decode_request_header, response_prefix
+from barnabas.protocol.frames import decode_request_header, response_header_packer
 
 METADATA, PRODUCE, API_VERSIONS = 3, 0, 18
 
@@ -29,7 +29,7 @@ def frame_of(parts: list[bytes]) -> memoryview:
 
 
 def answer(key: int, version: int, correlation_id: int, response: Any) -> memoryview:
-    return memoryview(response_prefix(key, version, correlation_id) + response.encode(version))
+    return memoryview(response_header_packer(key, version)(correlation_id) + response.encode(version))
 
 
 def negotiated(**ranges: tuple[int, int]) -> Conversation:
@@ -61,7 +61,9 @@ def test_no_common_version_is_an_error() -> None:
 def test_api_versions_is_retried_at_an_old_brokers_version() -> None:
     conversation = Conversation("me", "1.2")
     header = decode_request_header(frame_of(conversation.handshake_frame()))
-    refusal = response_prefix(API_VERSIONS, 0, header.correlation_id) + api_versions(35, k18=(0, 2)).encode(0)
+    refusal = response_header_packer(API_VERSIONS, 0)(header.correlation_id) + api_versions(
+        35, k18=(0, 2)
+    ).encode(0)
     lower = conversation.handshake_received(conversation.response(memoryview(refusal)))
     assert lower == 2
     assert decode_request_header(frame_of(conversation.handshake_frame(lower))).api_version == 2

@@ -38,7 +38,7 @@ def batches(data, cached_bytes=1 << 30):
         path="log", try_read_at=lambda at, size: data[at : at + size] if at < cached_bytes else None
     )
     return Batches(
-        FileSlice(LeasedFile(file), 0, len(data)), [AbortedTransaction(2, 0, 10**6, 0)], may_wait=False
+        FileSlice(LeasedFile(file), 0, len(data)), [AbortedTransaction(2, 0, 10**6, 0)], may_block=False
     )
 
 

@@ -477,7 +477,7 @@ def test_buffered_output_stays_bounded_for_a_peer_that_pipelines_without_reading
     for _ in range(50):
         bench.loop.turn()
         bench.poll(bench.loop.interest)
-    waiting_bytes = bench.connection.statistics().output_bytes_waiting
+    waiting_bytes = bench.connection._output.waiting_bytes
     assert waiting_bytes < 2 * len(answer)
     bench.transport.rooms.clear()
     for _ in range(200):

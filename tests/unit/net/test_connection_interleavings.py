@@ -228,10 +228,9 @@ class Model:
         if connection.state is ConnectionState.CLOSED:
             return
         asked = connection in self.loop.advancing
-        statistics = connection.statistics()
-        if statistics.output_bytes_waiting:
+        if connection._output.waiting_bytes:
             assert asked or self.loop.interest & EPOLLOUT, "what waits to go out is forgotten"
-        elif statistics.waiting_requests:
+        elif connection._input.frames:
             assert asked or connection.requests_in_flight, "waiting requests are forgotten"
         else:
             assert asked or self.loop.interest & EPOLLIN, "the peer is listened to no more"
@@ -249,7 +248,7 @@ class Model:
             if (
                 len(self.handler.received) == self.requests
                 and not self.connection.requests_in_flight
-                and not self.connection.statistics().output_bytes_waiting
+                and not self.connection._output.waiting_bytes
             ):
                 break
         whole = b"".join(len(body).to_bytes(4, "big") + body for body in self.expected)

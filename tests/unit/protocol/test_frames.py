@@ -6,7 +6,7 @@ import pytest
 
 from barnabas.base.errors import DecodeError
 from barnabas.protocol import frames, messages
-from barnabas.protocol.api_keys import ApiKey, request_header_version, response_header_version
+from barnabas.protocol.api_keys import FLEXIBLE_FROM, ApiKey
 from barnabas.protocol.frames import RequestHeader
 
 
@@ -17,7 +17,8 @@ def _header(frame: bytes) -> RequestHeader:
 @pytest.mark.parametrize("api_key", list(ApiKey))
 def test_headers_match_the_catalogues_header_messages(api_key: ApiKey) -> None:
     for version in messages.BY_KEY[api_key].valid_versions:
-        header_version = request_header_version(api_key, version)
+        is_flexible = version >= FLEXIBLE_FROM[api_key]
+        header_version = 2 if is_flexible else 1
         expected = messages.RequestHeader(
             request_api_key=api_key, request_api_version=version, correlation_id=-7, client_id="cli\u00e9nt"
         )
@@ -25,24 +26,23 @@ def test_headers_match_the_catalogues_header_messages(api_key: ApiKey) -> None:
         assert frames.encode_request_header(api_key, version, -7, "cli\u00e9nt") == encoded
         assert _header(encoded + b"body") == (api_key, version, -7, "cli\u00e9nt", len(encoded))
 
-        prefix = frames.response_prefix(api_key, version, 9)
-        answer_version = response_header_version(api_key, version)
+        prefix = frames.response_header_packer(api_key, version)(9)
+        answer_version = int(is_flexible and api_key != ApiKey.API_VERSIONS)
         assert prefix == messages.ResponseHeader(correlation_id=9).encode(answer_version)
         answer = memoryview(prefix + b"body")
         assert frames.decode_response_header(answer, api_key, version) == (9, len(prefix))
 
 
 def test_only_flexible_versions_have_tagged_fields_in_the_header() -> None:
-    assert request_header_version(ApiKey.FETCH, 11) == 1
-    assert request_header_version(ApiKey.FETCH, 12) == 2
-    assert request_header_version(ApiKey.SASL_HANDSHAKE, 1) == 1
-    assert response_header_version(ApiKey.FETCH, 12) == 1
+    assert len(frames.encode_request_header(ApiKey.FETCH, 11, 1, "")) == 10
+    assert len(frames.encode_request_header(ApiKey.FETCH, 12, 1, "")) == 11
+    assert len(frames.encode_request_header(ApiKey.SASL_HANDSHAKE, 1, 1, "")) == 10
+    assert len(frames.response_header_packer(ApiKey.FETCH, 12)(1)) == 5
 
 
 def test_an_api_versions_response_never_has_tagged_fields_in_its_header() -> None:
-    assert request_header_version(ApiKey.API_VERSIONS, 3) == 2
-    assert response_header_version(ApiKey.API_VERSIONS, 3) == 0
-    assert frames.response_prefix(ApiKey.API_VERSIONS, 3, 1) == b"\0\0\0\1"
+    assert len(frames.encode_request_header(ApiKey.API_VERSIONS, 3, 1, "")) == 11
+    assert frames.response_header_packer(ApiKey.API_VERSIONS, 3)(1) == b"\0\0\0\1"
 
 
 def test_a_null_client_id_decodes_as_empty() -> None:

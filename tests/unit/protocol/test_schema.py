@@ -70,9 +70,8 @@ def test_the_index_matches_the_catalogue_files() -> None:
     heads = schema.index()
     files = {path.stem for path in Path(schema.CATALOGUE).glob("*.txt")} - {"index"}
     assert files == {head.file for head in heads.values()}
-    for file in files:
-        for name, message in schema.load_file(file).items():
-            assert message.head == heads[name]
+    for name, head in heads.items():
+        assert schema.load(name).head == head
 
 
 def test_class_names_are_unique() -> None:

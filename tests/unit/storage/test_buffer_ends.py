@@ -179,7 +179,7 @@ def test_a_share_fetch_and_a_fetch_with_a_quota_take_the_whole_batches_of_a_slic
     leased = LeasedFile(file)
     for number, start, end in slices():
         records = FileSlice(leased, start, end - start)
-        batches = Batches(records, (), may_wait=True)
+        batches = Batches(records, (), may_block=True)
         batches.round_up(END_OFFSET)
         whole = HEADERS[number : POSITIONS.index(whole_end(end))]
         assert batches.lasts == [header.last_offset for header in whole], (start, end)

@@ -17,7 +17,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
-from barnabas.storage.log_notes import SYNCED_FILE
+from barnabas.storage.notes.synced_note import SYNCED_FILE
 from harness.sim.clock import ManualClock
 from harness.sim.disk import MemoryDisk, MemoryFile
 from tests.support.seeded_entropy import ZeroEntropy

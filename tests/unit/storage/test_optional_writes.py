@@ -8,10 +8,10 @@ import pytest
 
 from barnabas.base.timeline import Timeline
 from barnabas.server.expiry_hold import ExpiryHoldWatch
-from barnabas.storage import log_notes
 from barnabas.storage.expiry_hold_file import HOLD_FILE, request_hold
-from barnabas.storage.loading.directory_check import note_use
 from barnabas.storage.loading.directory_loading import OnlyCopy
+from barnabas.storage.loading.last_use import note_use
+from barnabas.storage.notes import damage_marks, missing_start_note
 from barnabas.storage.repair.unopened import UnopenedRepair
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import TOPIC_ID
@@ -51,9 +51,9 @@ def test_a_lock_file_that_cannot_be_synced_is_reported_and_the_others_are_writte
 
 def test_a_finding_that_cannot_be_stored_is_reported(machine, caplog):
     log = machine.log(machine.start(), batches=1)
-    fail_syncs(machine, log_notes.DAMAGED_FILE)
+    fail_syncs(machine, damage_marks.DAMAGED_FILE)
     log.report_damage("a flipped bit", at=(0, 0))
-    assert warnings_about(caplog, log_notes.DAMAGED_FILE)
+    assert warnings_about(caplog, damage_marks.DAMAGED_FILE)
 
 
 def test_a_suspect_marker_that_startup_cannot_sync_is_reported(machine, caplog):
@@ -61,28 +61,28 @@ def test_a_suspect_marker_that_startup_cannot_sync_is_reported(machine, caplog):
     middle = list(machine.log(manager, batches=9).segments)[1].path(".log")
     assert manager.shutdown()
     machine.disk.unlink(middle)
-    fail_syncs(machine, log_notes.SUSPECT_FILE)
+    fail_syncs(machine, damage_marks.SUSPECT_FILE)
     machine.start()
-    assert warnings_about(caplog, log_notes.SUSPECT_FILE)
+    assert warnings_about(caplog, damage_marks.SUSPECT_FILE)
 
 
 def test_a_missing_start_that_cannot_be_synced_is_reported(machine, caplog):
     manager = machine.start()
     machine.log(manager, batches=9)
     assert manager.shutdown()
-    empty = machine.disk.open(f"/a/t-0/{log_notes.MISSING_START_FILE}", create=True)
+    empty = machine.disk.open(f"/a/t-0/{missing_start_note.MISSING_START_FILE}", create=True)
     empty.close()  # startup removes it, and syncs the directory
     fail_syncs(machine, "/a/t-0")
     start_alone(machine)
-    assert warnings_about(caplog, log_notes.MISSING_START_FILE)
+    assert warnings_about(caplog, missing_start_note.MISSING_START_FILE)
 
 
 def test_a_missing_start_that_a_full_disk_cannot_shorten_is_reported(machine, caplog):
     log = machine.log(machine.start(), batches=9)
     log.damage_record().missing_start = range(3)
-    fail_syncs(machine, log_notes.MISSING_START_FILE, errno.ENOSPC)
+    fail_syncs(machine, missing_start_note.MISSING_START_FILE, errno.ENOSPC)
     log.give_up_missing(1)
-    assert warnings_about(caplog, log_notes.MISSING_START_FILE)
+    assert warnings_about(caplog, missing_start_note.MISSING_START_FILE)
 
 
 def test_a_repair_at_startup_that_meets_a_disk_error_is_reported(machine, caplog):

@@ -40,7 +40,7 @@ class Replay:
         log = log or self.log
         while True:
             try:
-                records = log.read(offset, log.log_end_offset_metadata, FETCH_BYTES, may_wait=False).records
+                records = log.read(offset, log.log_end_offset_metadata, FETCH_BYTES, may_block=False).records
             except ColdReadError as cold:
                 self.waits += 1
                 self.reads.read_all(cold, lambda: None)
@@ -113,7 +113,7 @@ def test_f44_read_ahead_leaves_workers_free_and_a_reader_that_catches_up_need_no
     assert (len(replay.jobs), replay.reads.statistics().ahead_now) == (2, 2)
     for log, jobs in (replay.logs[0], 2), (replay.logs[4], 3):  # the first shares the running read-ahead
         with pytest.raises(ColdReadError) as cold:
-            log.read(offsets[0], log.log_end_offset_metadata, FETCH_BYTES, may_wait=False)
+            log.read(offsets[0], log.log_end_offset_metadata, FETCH_BYTES, may_block=False)
         replay.reads.read_all(cold.value, lambda: None)
         assert len(replay.jobs) == jobs
     replay.run_workers()

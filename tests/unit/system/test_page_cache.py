@@ -88,7 +88,7 @@ def test_f44_without_cachestat_residency_is_probed_at_fixed_intervals_and_at_the
     monkeypatch.setattr(os, "preadv", counted)
     assert cache.holds(file.fileno(), 0, SIZE)
     assert calls == [*range(0, SIZE, STRETCH_BYTES), SIZE - 1]
-    assert not cache.has_cachestat, "asked once"
+    assert cache._call is None, "asked once"
 
 
 def test_f44_bring_in_falls_back_to_reading_without_splice(

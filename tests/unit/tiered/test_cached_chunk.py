@@ -22,14 +22,14 @@ def test_f48_a_chunk_that_fails_its_check_is_not_used_again(tmp_path: Path, posi
         assert records.is_verified(0, len(content))
         clock.advance_ms(VERIFIED_FOR_MS)
         with pytest.raises(ColdReadError) as cold:
-            chunk.find(0, may_wait=False)
+            chunk.find(0, may_block=False)
         cold.value.release()
-        assert chunk.find(0, may_wait=True) == (0, len(content))
+        assert chunk.find(0, may_block=True) == (0, len(content))
         assert records.read() == content
 
         chunk.leased.file.write_at(position % len(content), [b"9"])
         chunk.leased.missed()
-        for use in records.read, lambda: chunk.find(0, may_wait=True):
+        for use in records.read, lambda: chunk.find(0, may_block=True):
             with pytest.raises(OSError, match="wrong checksum"):
                 use()
         records.release()

@@ -124,7 +124,7 @@ class LogLoader:
             if offset < log.log_start_offset:
                 offset = log.log_start_offset  # retention deleted the unread records
                 continue
-            data = self._read(offset, may_wait=tries_left == 0)
+            data = self._read(offset, may_block=tries_left == 0)
             if data is None:
                 if self._cold is None:
                     break  # a gap up to the end
@@ -148,13 +148,13 @@ class LogLoader:
                 raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"{log.name} has an incomplete batch at {offset}")
             offset = reached
 
-    def _read(self, offset: int, *, may_wait: bool) -> bytes | None:
+    def _read(self, offset: int, *, may_block: bool) -> bytes | None:
         """Return raw batches from an offset; None at the end, or if they must be loaded (sets `_cold`)."""
         log = self._log
         self._cold = None
         try:
             found = log.read(
-                offset, log.log_end_offset_metadata, READ_BYTES, min_one_message=True, may_wait=may_wait
+                offset, log.log_end_offset_metadata, READ_BYTES, min_one_message=True, may_block=may_block
             ).records
         except ColdReadError as cold:
             self._cold = cold
@@ -164,7 +164,7 @@ class LogLoader:
         try:
             if self._cold_reads is not None:
                 self._cold_reads.read_ahead(found)
-            return found.read(may_wait=may_wait)
+            return found.read(may_block=may_block)
         except ColdReadError as cold:
             self._cold = cold
             return None

@@ -14,16 +14,16 @@ _LOADED_BYTES: Final = 4 * 1024 * 1024
 
 
 class Batches:
-    """The offset ranges of a file slice's batches, read on demand. Raises ColdReadError unless `may_wait`.
+    """The offset ranges of a file slice's batches, read on demand. Raises ColdReadError unless `may_block`.
 
     Attributes:
         firsts, lasts: offsets of the batches scanned so far.
         aborted: (first, last) of those that hold records of an aborted transaction.
     """
 
-    def __init__(self, records: FileSlice, aborted: Sequence[AbortedTransaction], *, may_wait: bool) -> None:
+    def __init__(self, records: FileSlice, aborted: Sequence[AbortedTransaction], *, may_block: bool) -> None:
         self._records = records
-        self._may_wait = may_wait
+        self._may_block = may_block
         self._positions = [records.position]
         self._transactions: dict[int, list[AbortedTransaction]] = {}
         for transaction in aborted:
@@ -83,7 +83,7 @@ class Batches:
         if content is not None:
             return content
         load = records.load(offset, min(records.length - offset, _LOADED_BYTES))
-        if not self._may_wait:
+        if not self._may_block:
             raise ColdReadError(load)
         load.run_now()
         return records.leased.file.read_at(position, length)

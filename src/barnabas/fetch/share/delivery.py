@@ -197,7 +197,7 @@ class Delivery:
         now_ms = self._context.clock.monotonic_ms()
         acquired: list[list[int]] = []
         try:
-            batches = Batches(records, result.aborted_transactions or (), may_wait=self._attempt.may_wait)
+            batches = Batches(records, result.aborted_transactions or (), may_block=self._attempt.may_block)
             if not batches.lasts:
                 return None
             member, _, batch_size, is_strict = self._demand

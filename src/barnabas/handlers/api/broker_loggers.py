@@ -127,7 +127,7 @@ MODULES: Final = (
     "barnabas.storage.flush.group_commit",
     "barnabas.storage.flush.scheduler",
     "barnabas.storage.hung_syncs",
-    "barnabas.storage.loading.directory_check",
+    "barnabas.storage.loading.duplicate_partitions",
     "barnabas.storage.loading.directory_loading",
     "barnabas.storage.loading.full_disk",
     "barnabas.storage.loading.recovery",

@@ -15,10 +15,11 @@ from typing import Any, Final
 from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
 from barnabas.net.local_client import CommandError, LocalConnection, NoBrokerError
 from barnabas.operations.backup.source import BackupError, Directory, Files, FileStart, Source
-from barnabas.storage import log_notes, partition_metadata
+from barnabas.storage import partition_metadata
 from barnabas.storage.checkpoints import checkpoint_file
-from barnabas.storage.loading.directory_check import use_note
+from barnabas.storage.loading.last_use import use_note
 from barnabas.storage.log_manager import LOCK_FILE
+from barnabas.storage.notes import segment_notes, synced_note
 from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX
 from barnabas.storage.topic_partition import TopicPartition
 
@@ -107,10 +108,12 @@ def _log_files(log: Mapping[str, Any], run: int) -> Files:
     if log["end"]:
         epochs = (f"{epoch} {offset}" for epoch, offset in log["epochs"])
         files[checkpoint_file.LEADER_EPOCH_FILE] = checkpoint_file.content_of(epochs)
-        files[log_notes.SYNCED_FILE] = log_notes.encode_synced(run, log["start"], log["end"])
-    if log_notes.SEGMENTS_FILE in links:  # it has gained the notes of later segments
+        files[synced_note.SYNCED_FILE] = synced_note.encode_synced(run, log["start"], log["end"])
+    if segment_notes.SEGMENTS_FILE in links:  # it has gained the notes of later segments
         sealed = {(base_offset, size, following[0]) for (base_offset, size), following in pairwise(segments)}
-        with open(links[log_notes.SEGMENTS_FILE], "rb") as file:
-            notes = log_notes.decode_segments(file.read())
-        files[log_notes.SEGMENTS_FILE] = log_notes.encode_segments(one for one in notes if one[:3] in sealed)
+        with open(links[segment_notes.SEGMENTS_FILE], "rb") as file:
+            notes = segment_notes.decode_segments(file.read())
+        files[segment_notes.SEGMENTS_FILE] = segment_notes.encode_segments(
+            one for one in notes if one[:3] in sealed
+        )
     return files

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from functools import partial
 
-from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import synced_note
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.file_turns import FileTurns
@@ -136,7 +136,7 @@ class _File:
         for key, start in starts.items():
             if stored.get(key) != start:
                 # The note of a replica in a cluster has no run, and startup does not compare it.
-                log_notes.sync_start(directory.disk, f"{directory.path}/{key}", only_with_run=True)
+                synced_note.sync_start(directory.disk, f"{directory.path}/{key}", only_with_run=True)
 
     def notify_waiters(self, written: int | None) -> None:
         """Run the callbacks that wait for sequence numbers up to `written`, or all if it is None."""

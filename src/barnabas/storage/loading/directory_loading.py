@@ -12,7 +12,7 @@ from functools import partial
 
 from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import uuid_text
-from barnabas.storage import log_notes, quarantine
+from barnabas.storage import quarantine
 from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.checkpoints.checkpoint_file import recovery_start
 from barnabas.storage.deletions import PendingDeletions
@@ -30,6 +30,7 @@ from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import damage_marks
 from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_directory import (
     DELETE_SUFFIX,
@@ -215,7 +216,7 @@ class DirectoryLoading:
 
     def _prepare_log(self, key: TopicPartition, path: str, names: list[str], config: LogConfig) -> None:
         opening, only_copy = self._opening, self._opening.only_copy
-        if log_notes.COPYING_FILE in names:
+        if damage_marks.COPYING_FILE in names:
             self.loaded.conditions[key] = Condition(state=State.COPYING, is_copy=True)
         if any(name.endswith(quarantine.SUFFIX) for name in names):
             self.loaded.quarantined.add(key)

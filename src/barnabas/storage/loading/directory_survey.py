@@ -84,7 +84,7 @@ def survey_directory(
         listed: the directory's sorted listing.
         evidence: from the log directory's checkpoints.
         expected_topic_id: of the topic with this name, if it is known.
-        last_run: see `log_notes.read_synced`.
+        last_run: see `synced_note.read_synced`.
         is_live: a broker may be renaming files, so no swap counts as interrupted and no segment as lost.
     """
     swaps = NO_SWAPS if is_live else pending_swaps(disk, path, listed)

@@ -6,11 +6,12 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError
-from barnabas.storage import batch_scan, log_notes
+from barnabas.storage import batch_scan
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import damage_marks, segment_notes, synced_note
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from barnabas.storage.segment_files import DELETED_SUFFIX
@@ -91,25 +92,25 @@ def with_own_evidence(
     evidence: Evidence, disk: Disk, path: str, names: Sequence[str], last_run: int | None
 ) -> Evidence:
     """Add to a log's evidence what the files in its directory show. Raises OSError."""
-    facts = log_notes.suspect_facts(disk, path) if log_notes.SUSPECT_FILE in names else ()
-    if log_notes.CLEAN in facts:
+    facts = damage_marks.suspect_facts(disk, path) if damage_marks.SUSPECT_FILE in names else ()
+    if damage_marks.CLEAN in facts:
         evidence = replace(evidence, clean=True)
-    if log_notes.RESTORED in facts:
+    if damage_marks.RESTORED in facts:
         evidence = replace(evidence, restored=True, gapless_from=None)
     if evidence.clean and (closed_at := max(snapshots.offsets_in(names), default=None)) is not None:
         if evidence.known_end is None:
             evidence = replace(evidence, known_end=closed_at)
         elif closed_at > evidence.known_end:
             evidence = replace(evidence, closed_at=closed_at)
-    if log_notes.SYNCED_FILE in names and (kept := log_notes.read_synced(disk, path, log_notes.NO_RUN)):
+    if synced_note.SYNCED_FILE in names and (kept := synced_note.read_synced(disk, path, synced_note.NO_RUN)):
         evidence = replace(evidence, kept_start=kept.start)
-        if last_run is not None and log_notes.read_synced(disk, path, last_run):
+        if last_run is not None and synced_note.read_synced(disk, path, last_run):
             known_end = max(kept.end, evidence.known_end or 0) or evidence.known_end
             evidence = replace(evidence, known_end=known_end, noted_start=kept.start)
     if not evidence.clean and _was_deleting(evidence, disk, path, names):
         evidence = replace(evidence, was_deleting=True)
-    if log_notes.SEGMENTS_FILE in names:
-        notes = log_notes.read_segments(disk, path)
+    if segment_notes.SEGMENTS_FILE in names:
+        notes = segment_notes.read_segments(disk, path)
         closed = {(file_stem(path, one.base_offset) + LOG_SUFFIX, one.size, one.next_base) for one in notes}
         gapless = None if evidence.gapless is None else {one[0] for one in closed if one[2] >= 0}
         first = min((one.base_offset for one in notes), default=None)
@@ -139,7 +140,7 @@ def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str
         stems = (name.removesuffix(suffix) for name in names if name.endswith(suffix))
         return [int(stem) for stem in stems if is_offset(stem)]
 
-    if evidence.expires and evidence.kept_start is None and log_notes.SYNCED_FILE in names:
+    if evidence.expires and evidence.kept_start is None and synced_note.SYNCED_FILE in names:
         return True  # the note of the new start is torn, or a full disk had no room for it
     first = min(bases(LOG_SUFFIX), default=0)
     deleted = [one for one in bases(LOG_SUFFIX + DELETED_SUFFIX) if one < first]
@@ -147,7 +148,7 @@ def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str
         return True  # compaction was replacing the first segment
     if not deleted or not evidence.expires:
         return False
-    notes = log_notes.read_segments(disk, path)
+    notes = segment_notes.read_segments(disk, path)
     before = next((one for one in reversed(notes) if one.next_base == first), None)
     if before is None:  # a power failure took its note, or Apache Kafka closed it
         return (
@@ -164,7 +165,7 @@ def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str
     return len(sizes) == 1 or (disk.exists(renamed) and disk.size(renamed) not in sizes[:-1])
 
 
-def _is_noted(disk: Disk, path: str, base_offset: int, notes: Iterable[log_notes.SegmentNote]) -> bool:
+def _is_noted(disk: Disk, path: str, base_offset: int, notes: Iterable[segment_notes.SegmentNote]) -> bool:
     """Whether a note names the successor of a deleted segment.
 
     A note with another size is from before a truncation. A power failure can keep it and take the newer one.
@@ -204,7 +205,7 @@ def lost_segments(disk: Disk, path: str, names: Sequence[str]) -> list[int]:
             continue
         if disk.exists(deleted := f"{path}/{log_file}{DELETED_SUFFIX}"):
             # Its deletion was interrupted, unless that file is the segment's predecessor in a compaction.
-            notes = log_notes.read_segments(disk, path)
+            notes = segment_notes.read_segments(disk, path)
             sizes = [one.size for one in notes if one.size and one.next_base > one.base_offset == int(stem)]
             if disk.size(deleted) not in sizes[:-1] or disk.size(deleted) == sizes[-1]:
                 continue
@@ -217,9 +218,9 @@ def lost_segments(disk: Disk, path: str, names: Sequence[str]) -> list[int]:
 def mark_suspect(disk: Disk, path: str, evidence: Evidence) -> None:
     """Make the next startup scan all of a log, with the evidence that it would lack. Raises OSError."""
     holds = {
-        log_notes.CLEAN: evidence.clean,
-        log_notes.RESTORED: evidence.restored,
-        log_notes.UNCOMPACTED: not evidence.compacted,
-        log_notes.UNTIERED: not evidence.tiered and not evidence.was_tiered,
+        damage_marks.CLEAN: evidence.clean,
+        damage_marks.RESTORED: evidence.restored,
+        damage_marks.UNCOMPACTED: not evidence.compacted,
+        damage_marks.UNTIERED: not evidence.tiered and not evidence.was_tiered,
     }
-    log_notes.mark(disk, path, log_notes.SUSPECT_FILE, [fact for fact in holds if holds[fact]])
+    damage_marks.mark(disk, path, damage_marks.SUSPECT_FILE, [fact for fact in holds if holds[fact]])

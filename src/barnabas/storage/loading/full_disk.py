@@ -13,9 +13,9 @@ from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
 from barnabas.storage.checkpoints.directory_checkpoints import take_clean_marker
 from barnabas.storage.deletions import PendingDeletions, remove_tree
-from barnabas.storage.loading.directory_check import partitions_in
 from barnabas.storage.loading.directory_loading import LogOpening
 from barnabas.storage.loading.evidence import DirectoryEvidence
+from barnabas.storage.loading.partition_listing import partitions_in
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log import Log

@@ -10,8 +10,8 @@ Apache Kafka compacts without writing notes, so after its run they prove nothing
 from collections.abc import Collection, Iterable, Mapping
 from itertools import pairwise
 
-from barnabas.storage import log_notes
-from barnabas.storage.log_notes import SegmentNote, chain_of
+from barnabas.storage.notes import missing_start_note, segment_notes
+from barnabas.storage.notes.segment_notes import SegmentNote, chain_of
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.storage.swap_files import SWAP_SUFFIX
@@ -50,22 +50,24 @@ def disbelieve_notes(disk: Disk, path: str, sizes: Mapping[int, int]) -> None:
     Raises:
         OSError: a note cannot be read or written.
     """
-    notes = log_notes.read_segments(disk, path)
+    notes = segment_notes.read_segments(disk, path)
     believed = [one if sizes.get(one.base_offset) == one.size else one._replace(size=0) for one in notes]
     if believed != notes:
-        log_notes.write_segments(disk, path, believed)
-        sync_files(disk, [f"{path}/{log_notes.SEGMENTS_FILE}"])
-    if missing := log_notes.read_missing_start(disk, path):
-        log_notes.write_missing_segments(
+        segment_notes.write_segments(disk, path, believed)
+        sync_files(disk, [f"{path}/{segment_notes.SEGMENTS_FILE}"])
+    if missing := missing_start_note.read_missing_start(disk, path):
+        missing_start_note.write_missing_segments(
             disk, path, [SegmentNote(missing.start, UNPROVABLE, missing.stop, 0)]
         )
 
 
 def accept_missing_segments(disk: Disk, path: str) -> None:
     """Let first segments come back after `disbelieve_notes`, as an operator has chosen. Raises OSError."""
-    notes = log_notes.read_missing_segments(disk, path)
+    notes = missing_start_note.read_missing_segments(disk, path)
     if any(note.size == UNPROVABLE for note in notes):
-        log_notes.write_missing_segments(disk, path, [note for note in notes if note.size != UNPROVABLE])
+        missing_start_note.write_missing_segments(
+            disk, path, [note for note in notes if note.size != UNPROVABLE]
+        )
 
 
 def _was_being_replaced(base_offset: int, names: Collection[str]) -> bool:

@@ -10,11 +10,11 @@ from contextlib import closing
 from itertools import pairwise
 from typing import NamedTuple
 
-from barnabas.storage import log_notes
 from barnabas.storage.loading.gone_segments import UNPROVABLE
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_damage import HOLE
-from barnabas.storage.log_notes import SegmentNote
+from barnabas.storage.notes import damage_marks, missing_start_note, segment_notes
+from barnabas.storage.notes.segment_notes import SegmentNote
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk
@@ -34,9 +34,11 @@ class EarlySegments(NamedTuple):
 
 def stored_range(disk: Disk, path: str, names: Sequence[str], bases: Sequence[int]) -> range:
     """Return the range as it was stored; it is empty if there is none. Raises OSError."""
-    if log_notes.MISSING_START_FILE in names and (stored := log_notes.read_missing_start(disk, path)):
+    if missing_start_note.MISSING_START_FILE in names and (
+        stored := missing_start_note.read_missing_start(disk, path)
+    ):
         return stored
-    findings = log_notes.read_findings(disk, path) if log_notes.DAMAGED_FILE in names else ()
+    findings = damage_marks.read_findings(disk, path) if damage_marks.DAMAGED_FILE in names else ()
     for base, position in findings:  # releases up to 0.12.0 stored only where the range begins
         if position == HOLE and base in bases:
             if not disk.size(segment := _segment(path, base)):
@@ -71,12 +73,12 @@ def sort_early_segments(
     if not early:
         return EarlySegments(start)
     if stored.start < start <= stored.stop and start in bases and not evidence.has_outdated_notes:
-        noted = {note.base_offset: note for note in log_notes.read_missing_segments(disk, path)}
+        noted = {note.base_offset: note for note in missing_start_note.read_missing_segments(disk, path)}
         while early and start > stored.start and _is_whole(disk, path, *early[-1], noted):
             start = early.pop()[0]
         return EarlySegments(max(start, stored.start), [base for base, _ in early])
     # Each startup notes the segments that it finds.
-    found = [one.base_offset for one in log_notes.read_segments(disk, path)]
+    found = [one.base_offset for one in segment_notes.read_segments(disk, path)]
     was_absent_to = min(found, default=0)
     # A shutdown finishes all deletions, but up to release 0.12.0 not those that waited for a compaction.
     # So a log that is being compacted drops the notes of its deleted segments at shutdown instead.
@@ -99,7 +101,7 @@ def _is_whole(disk: Disk, path: str, base: int, end: int, noted: Mapping[int, Se
         return False
     if any(one.base_offset <= base < one.next_base and one.size == UNPROVABLE for one in noted.values()):
         return False
-    chain = log_notes.chain_of(noted, base, end)
+    chain = segment_notes.chain_of(noted, base, end)
     is_as_noted = bool(chain) and chain[-1].next_base == end and size == sum(note.size for note in chain)
     return verifier.next_offset == end or is_as_noted
 

@@ -23,7 +23,6 @@ from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.timeline import Timeline
-from barnabas.storage import log_notes
 from barnabas.storage.batch_scan import BatchHead, read_heads
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.deletions import PendingDeletions
@@ -51,7 +50,8 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_damage import HOLE, WHOLE_LOG
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.storage.log_notes import SegmentNote
+from barnabas.storage.notes import damage_marks, missing_start_note, segment_notes, synced_note
+from barnabas.storage.notes.segment_notes import SegmentNote
 from barnabas.storage.old_formats import begins_with_old, confirmed_start, remove_deleted
 from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_metadata import (
@@ -114,7 +114,7 @@ class OpeningLog:
         path: the partition's directory.
         random_below: draws the segment jitter.
         evidence: what is known about the log.
-        last_run, run: of a log that is never truncated; see `log_notes.write_synced`.
+        last_run, run: of a log that is never truncated; see `synced_note.write_synced`.
         topic_id: for a new log; an existing one has it in partition.metadata.
         names: the directory's listing, if already known.
         expected_topic_id: of the topic with this name. The checkpoints do not apply to another topic's log.
@@ -268,7 +268,7 @@ class OpeningLog:
             if self._segments.active.size:
                 _ = self._segments.active.leased  # only an open file can be written back if it is removed
             result = self._result(start, end)
-            if log_notes.DAMAGED_FILE in (self._names or ()) or self._missing_start:
+            if damage_marks.DAMAGED_FILE in (self._names or ()) or self._missing_start:
                 self._recall_damage(result.log)
             has_risen = start > evidence.deleted_to and (self.keeps_start or verdict.lost_from is not None)
             has_moved = has_risen or self.has_lowered_start
@@ -278,7 +278,7 @@ class OpeningLog:
             # The checkpoint must not fall back to where the scan began.
             result.log.flush()
             with self._translating_errors(), suppress(FileNotFoundError):
-                self._disk.unlink(f"{self.path}/{log_notes.SUSPECT_FILE}")
+                self._disk.unlink(f"{self.path}/{damage_marks.SUSPECT_FILE}")
                 self._disk.sync_dir(self.path)
         return result
 
@@ -312,7 +312,7 @@ class OpeningLog:
 
     def _remove_deleted_old_messages(self, names: Sequence[str]) -> Sequence[str]:
         """Make the segments before the log start offset readable, and return the listing after that."""
-        disk, has_reason = self._disk, self.has_met_old_format or log_notes.SUSPECT_FILE in names
+        disk, has_reason = self._disk, self.has_met_old_format or damage_marks.SUSPECT_FILE in names
         stems = filter(is_offset, (name.removesuffix(LOG_SUFFIX) for name in names))
         for stem in [one for one in stems if int(one) < self.evidence.log_start]:
             if not (has_reason or begins_with_old(disk, f"{self.path}/{stem}{LOG_SUFFIX}")):
@@ -354,11 +354,11 @@ class OpeningLog:
         is_newer = start > evidence.log_start or end > evidence.scan_from
         if self._run is not None and evidence.noted_start is not None and is_newer:
             with suppress(OSError):
-                log_notes.write_synced(self._disk, self.path, self._run, log_notes.Synced(start, end))
+                synced_note.write_synced(self._disk, self.path, self._run, synced_note.Synced(start, end))
 
     def _mark_suspect(self) -> None:
         # On a full disk, the next startup finds the same files anyway.
-        with warning_on_failure(f"write {self.path}/{log_notes.SUSPECT_FILE}"):
+        with warning_on_failure(f"write {self.path}/{damage_marks.SUSPECT_FILE}"):
             mark_suspect(self._disk, self.path, self.evidence)
 
     # Finding -----------------------------------------------------------------------------------
@@ -422,7 +422,7 @@ class OpeningLog:
         if segments and not evidence.clean:
             synced -= len(self._segments.from_floor(evidence.scan_from))
         has_epochs = not self.has_lowered_start and self._load_epochs(names)
-        is_suspect = not has_epochs or self._is_rewritten or log_notes.SUSPECT_FILE in names
+        is_suspect = not has_epochs or self._is_rewritten or damage_marks.SUSPECT_FILE in names
         below = len(segments) - len(self._segments.from_floor(self.sound_below)) if has_epochs else 0
         trusted = self._trust.count(
             segments, min(synced, below) if is_suspect else synced, self._epochs, evidence
@@ -600,25 +600,28 @@ class OpeningLog:
             missing = stored  # until the checkpoint has the lower start, the next startup must decide alike
         else:
             missing = still_missing(self._disk, self.path, bases, stored, self.evidence.deleted_to)
-        if not missing and log_notes.MISSING_START_FILE not in self._survey.listed:
+        if not missing and missing_start_note.MISSING_START_FILE not in self._survey.listed:
             self._missing_start = range(0)
             return
-        if not missing or missing != log_notes.read_missing_start(self._disk, self.path):
+        if not missing or missing != missing_start_note.read_missing_start(self._disk, self.path):
             # Startup must not need the space.
-            with warning_on_failure(f"write {self.path}/{log_notes.MISSING_START_FILE}"):
-                log_notes.write_missing_start(self._disk, self.path, missing)
+            with warning_on_failure(f"write {self.path}/{missing_start_note.MISSING_START_FILE}"):
+                missing_start_note.write_missing_start(self._disk, self.path, missing)
                 if not self.keeps_start and (gone := self._trust.stored_in(missing)):
-                    earlier = log_notes.read_missing_segments(self._disk, self.path)
-                    log_notes.write_missing_segments(self._disk, self.path, earlier + gone)
+                    earlier = missing_start_note.read_missing_segments(self._disk, self.path)
+                    missing_start_note.write_missing_segments(self._disk, self.path, earlier + gone)
         self._missing_start = missing or range(0)
 
     def _keep_start(self, lost_from: int) -> int:
         """Let an empty segment stand for the missing first ones, and return the log start offset."""
         disk, path, following = self._disk, self.path, self._segments.first
-        log_notes.write_findings(disk, path, [*log_notes.read_findings(disk, path), (lost_from, HOLE)])
-        notes = [*log_notes.read_segments(disk, path), SegmentNote(lost_from, 0, following.base_offset, 0)]
-        log_notes.write_segments(disk, path, notes)  # or the gap would look like a torn end
-        sync_files(disk, [f"{path}/{log_notes.SEGMENTS_FILE}"])
+        damage_marks.write_findings(disk, path, [*damage_marks.read_findings(disk, path), (lost_from, HOLE)])
+        notes = [
+            *segment_notes.read_segments(disk, path),
+            SegmentNote(lost_from, 0, following.base_offset, 0),
+        ]
+        segment_notes.write_segments(disk, path, notes)  # or the gap would look like a torn end
+        sync_files(disk, [f"{path}/{segment_notes.SEGMENTS_FILE}"])
         empty = self._factory.new(lost_from, self._config)
         self._factory.trim(empty)
         empty.seal()
@@ -630,7 +633,7 @@ class OpeningLog:
 
     def _recall_damage(self, opened: Log) -> None:
         opened.damage_record().missing_start = self._missing_start
-        places = log_notes.read_findings(self._disk, self.path)
+        places = damage_marks.read_findings(self._disk, self.path)
         if self.keeps_start and self._missing_start.stop > opened.log_start_offset:
             places.append((self._segments.first.base_offset, HOLE))
         opened.set_findings({place: _recalled_reason(*place) for place in places})
@@ -709,7 +712,7 @@ class OpeningLog:
             topic_id_durable=stored is not None and bool(self._segments.size),
             as_closed=fresh or clean,
         )
-        opened.run = self._run
+        opened.run_number = self._run
         return OpenResult(opened, self._truncated_bytes, self._checked_bytes)
 
 

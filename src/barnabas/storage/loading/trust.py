@@ -1,7 +1,7 @@
 """Decides, with few reads, which segments startup may trust and from where it must scan.
 
 A doubt here is never a verdict: it only causes a scan, which then rebuilds the derived files or finds the
-damage. A closed segment that still matches its note (`log_notes.py`) is not read at all.
+damage. A closed segment that still matches its note (`notes/segment_notes.py`) is not read at all.
 """
 
 import logging
@@ -12,13 +12,13 @@ from itertools import pairwise
 from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.storage import log_notes
 from barnabas.storage.batch_scan import BatchHead, read_heads
 from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.loading.gone_segments import gone_segments, gone_text
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import Evidence, SegmentEnd, has_gap
-from barnabas.storage.log_notes import SegmentNote
+from barnabas.storage.notes import segment_notes
+from barnabas.storage.notes.segment_notes import SegmentNote
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -53,7 +53,7 @@ class Trust:
         self._path = path
         self._names = names
         self._lost_segments = lost_segments
-        self._stored = log_notes.read_segments(disk, path) if log_notes.SEGMENTS_FILE in names else []
+        self._stored = segment_notes.read_segments(disk, path) if segment_notes.SEGMENTS_FILE in names else []
         self._gone: dict[int, list[SegmentNote]] = {}
         self.notes: list[SegmentNote] = []
         self.last: SegmentEnd | None = None
@@ -71,7 +71,7 @@ class Trust:
             next_base = segments[number + 1].base_offset if number + 1 < len(segments) else None
             stem = f"{segment.base_offset:020d}"
             has_aborts = stem + TRANSACTION_INDEX_SUFFIX in self._names
-            note = log_notes.describe_segment(self._disk, segment, next_base or -1, has_aborts)
+            note = segment_notes.describe_segment(self._disk, segment, next_base or -1, has_aborts)
             before = stored.get(note[:2])
             try:
                 has_indexes = stem + INDEX_SUFFIX in self._names and stem + TIME_INDEX_SUFFIX in self._names
@@ -141,13 +141,13 @@ class Trust:
     def save(self, scanned: Sequence[LogSegment]) -> None:
         """Update the notes, given the segments that were scanned and kept. Raises OSError."""
         for segment, following in pairwise(scanned):
-            self.notes.append(log_notes.describe_segment(self._disk, segment, following.base_offset))
+            self.notes.append(segment_notes.describe_segment(self._disk, segment, following.base_offset))
         notes = []
         for note in self.notes:
             before, *gone = self._gone.get(note.base_offset, [note])
             notes += [note._replace(next_base=before.next_base), *gone]
         if notes != self._stored:
-            log_notes.write_segments(self._disk, self._path, notes)
+            segment_notes.write_segments(self._disk, self._path, notes)
 
 
 def last_batch(disk: Disk, stem: str, base_offset: int, size: int) -> BatchHead:

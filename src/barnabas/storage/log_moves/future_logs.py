@@ -12,7 +12,7 @@ the log switches over:
 
 Until step 4 ends, both copies have every record that was acknowledged as synced, so a crash may leave either.
 After a crash or shutdown before step 2, the next startup restarts the move. After step 2, it completes step 3
-(`settle`). If only the copy's rename has survived, the metadata decides (`directory_check.find_twins`).
+(`settle`). If only the copy's rename has survived, the metadata decides (`duplicate_partitions.find_twins`).
 """
 
 from __future__ import annotations

@@ -176,10 +176,6 @@ class ProducerStates:
         state = self._producers.get(producer_id)
         return state is not None and state.txn_first_offset is not None and state.epoch == epoch
 
-    def open_transaction_start(self, producer_id: int) -> int | None:
-        state = self._producers.get(producer_id)
-        return state.txn_first_offset if state is not None else None
-
     # Verifying transactions ----------------------------------------------------------------------
 
     def start_verification(

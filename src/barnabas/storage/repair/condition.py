@@ -47,7 +47,7 @@ class Condition:
     Attributes:
         reason: why its log is not open, or what a standalone log lacks at its start.
         evidence, scanned_from: for a CLOSED log; see `OpeningLog.evidence` and `OpeningLog.sound_below`.
-        is_copy: release 0.5.0 or 0.6.0 began to copy it again, and left `log_notes.COPYING_FILE`.
+        is_copy: release 0.5.0 or 0.6.0 began to copy it again, and left `damage_marks.COPYING_FILE`.
         may_put_back: the quarantine of that copy has not been searched yet.
         stuck_since_ms: when that copy stopped advancing.
         is_busy: steps are working on its files.

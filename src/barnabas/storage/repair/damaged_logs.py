@@ -12,12 +12,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.storage import log_notes
 from barnabas.storage.loading.directory_loading import LoadedDirectory
 from barnabas.storage.loading.recovery import repair_advice
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import damage_marks
 from barnabas.storage.optional_writes import warning_on_failure
 from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.quarantine import quarantined_bytes
@@ -116,8 +116,8 @@ class DamagedLogs:
         path, places = damaged.path, list(damaged.damage_record().findings)
 
         def write() -> None:
-            with warning_on_failure(f"write {path}/{log_notes.DAMAGED_FILE}"):
-                log_notes.write_findings(self._disk, path, places)
+            with warning_on_failure(f"write {path}/{damage_marks.DAMAGED_FILE}"):
+                damage_marks.write_findings(self._disk, path, places)
 
         self._run_blocking(write, lambda _: None)
 
@@ -168,7 +168,7 @@ class DamagedLogs:
         return [
             key
             for key in sorted(self.reasons())
-            if (key in self._logs or (self._registry.run is None and key in self.misfits))
+            if (key in self._logs or (self._registry.run_number is None and key in self.misfits))
             and self.directory_of(key).online
         ]
 
@@ -209,7 +209,7 @@ class DamagedLogs:
         known.end_cleaning()
         known.close()
         del self._logs[key]
-        known.run = known.on_damage = None
+        known.run_number = known.on_damage = None
         known.directory.log_count -= 1
         config, path, end = known.config, known.directory.path, known.log_end_offset
         checkpoints.unopened_starts[path][key] = known.log_start_offset
@@ -237,5 +237,5 @@ class DamagedLogs:
         """Remove the marker of a copy. One that stays only costs a wait after the next startup."""
         self.conditions[TopicPartition(copied.topic, copied.partition)].is_copy = False
         self._run_blocking(
-            partial(self._disk.unlink, f"{copied.path}/{log_notes.COPYING_FILE}"), lambda _: None
+            partial(self._disk.unlink, f"{copied.path}/{damage_marks.COPYING_FILE}"), lambda _: None
         )

@@ -17,12 +17,12 @@ from functools import partial
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.base.retries import next_backoff
-from barnabas.storage import log_notes
 from barnabas.storage.loading.evidence import with_own_evidence
 from barnabas.storage.loading.segment_check import UnsupportedLogError, scan_segment
 from barnabas.storage.log import Log
 from barnabas.storage.log_damage import HOLE, WHOLE_LOG
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.notes import damage_marks
 from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.repair import write_back
 from barnabas.storage.repair.condition import Condition, State
@@ -247,7 +247,7 @@ class LogRepair:
 
         return RangeRepair(
             disk=known.directory.disk, directory=path, epochs=tuple(known.leader_epochs.entries),
-            segment_bytes=known.config.segment_bytes, is_only_copy=logs.run is not None,
+            segment_bytes=known.config.segment_bytes, is_only_copy=logs.run_number is not None,
             is_compacted=known.config.compact or logs.checkpoints.was_compacted(key),
             log_start=known.log_start_offset, peers=self.replicas.peers(key), is_current=is_current,
         )  # fmt: skip
@@ -352,7 +352,7 @@ class LogRepair:
     ) -> Steps[None]:
         """Put staged segments in the place of an empty or removed one, and close the log."""
         disk, reason = ranges.disk, "its missing segments are put back"
-        yield from in_thread(partial(log_notes.mark, disk, known.path, log_notes.SUSPECT_FILE))
+        yield from in_thread(partial(damage_marks.mark, disk, known.path, damage_marks.SUSPECT_FILE))
         ranges.require_current()
         if not self.replicas.can_spare(key) or known.segments.active.needs_write_back():
             raise LogChangedError

@@ -9,8 +9,8 @@ from contextlib import closing
 from typing import NamedTuple
 
 from barnabas.protocol.record_batch import BatchHeader
-from barnabas.storage import log_notes
 from barnabas.storage.deletions import remove_tree
+from barnabas.storage.notes import damage_marks, note_files, segment_notes
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.quarantine import SUFFIX, quarantine
 from barnabas.storage.repair.replacement import base_offset_of, quarantined_segments, segments_in
@@ -99,7 +99,7 @@ def put_back(disk: Disk, directory: str, old: dict[int, tuple[str, int]]) -> int
     Only names change, so it needs no room. After an interruption it is simply repeated.
     """
     start, notes = min(old), []
-    log_notes.mark(disk, directory, log_notes.SUSPECT_FILE, [log_notes.RESTORED])
+    damage_marks.mark(disk, directory, damage_marks.SUSPECT_FILE, [damage_marks.RESTORED])
     for path in reversed(segments_in(disk, directory)):
         if base_offset_of(path) >= start:
             quarantine(disk, path)
@@ -107,18 +107,20 @@ def put_back(disk: Disk, directory: str, old: dict[int, tuple[str, int]]) -> int
             _cut_at(disk, path, start)
             kept = _extent(disk, path)
             notes.append(
-                log_notes.SegmentNote(base_offset_of(path), disk.size(path), kept.end if kept else -1, 0)
+                segment_notes.SegmentNote(base_offset_of(path), disk.size(path), kept.end if kept else -1, 0)
             )
             break
     stems = tuple(path.rpartition("/")[2].removesuffix(LOG_SUFFIX) for path in segments_in(disk, directory))
     for name in disk.list_dir(directory):
-        if not name.startswith((log_notes.PREFIX, PARTITION_METADATA_FILE, *stems)) and not name.endswith(
+        if not name.startswith((note_files.PREFIX, PARTITION_METADATA_FILE, *stems)) and not name.endswith(
             SUFFIX
         ):
             remove_tree(disk, f"{directory}/{name}")
     for base_offset, (path, end) in old.items():
-        notes.append(log_notes.SegmentNote(base_offset, disk.size(path), end, 0))  # a gap after it is a loss
-    log_notes.write_segments(disk, directory, notes)
+        notes.append(
+            segment_notes.SegmentNote(base_offset, disk.size(path), end, 0)
+        )  # a gap after it is a loss
+    segment_notes.write_segments(disk, directory, notes)
     disk.sync_dir(directory)
     for base_offset, (path, _) in sorted(old.items()):
         disk.rename(path, file_stem(directory, base_offset) + LOG_SUFFIX)

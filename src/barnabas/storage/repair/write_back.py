@@ -16,7 +16,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import quarantine
 from barnabas.storage.flush.small_files import replace_durably
 from barnabas.storage.log import Log
-from barnabas.storage.log_notes import SEGMENTS_FILE, SegmentNote, encode_segments
+from barnabas.storage.notes.segment_notes import SEGMENTS_FILE, SegmentNote, encode_segments
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import topic_id_content
 from barnabas.storage.repair.ranges import LogChangedError, require_room

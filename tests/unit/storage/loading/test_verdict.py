@@ -6,7 +6,6 @@ from random import Random
 
 import pytest
 
-from barnabas.storage import log_notes
 from barnabas.storage.batch_repair import has_flipped_bit
 from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -21,6 +20,7 @@ from barnabas.storage.loading.verdict import (
     State,
     judge,
 )
+from barnabas.storage.notes import damage_marks, segment_notes, synced_note
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.repair.replacement import FileSource, quarantined_segments
 from tests.support.recovery_setup import CONFIG, SIZE, damage, filled, name
@@ -158,7 +158,7 @@ def test_aborted_transactions_are_known_again_after_their_indexes_are_deleted(lo
     log = harness.open(clean=True, recovery_point=10, known_end=10)
     assert [segment.transaction_index.entries for segment in log.segments] == expected
     assert log.recovery_point == 10
-    assert log_notes.SUSPECT_FILE not in harness.names()
+    assert damage_marks.SUSPECT_FILE not in harness.names()
 
 
 def test_a_rebuild_keeps_a_producer_that_only_a_later_snapshot_knows():
@@ -179,7 +179,9 @@ def test_a_rebuild_keeps_a_producer_that_only_a_later_snapshot_knows():
 def test_no_content_of_the_notes_keeps_a_sound_log_from_opening(seed):
     chance, (harness, log) = Random(seed), filled()
     log.close()
-    for note in (log_notes.SEGMENTS_FILE, log_notes.SYNCED_FILE, log_notes.SUSPECT_FILE)[: 2 + seed % 2]:
+    for note in (segment_notes.SEGMENTS_FILE, synced_note.SYNCED_FILE, damage_marks.SUSPECT_FILE)[
+        : 2 + seed % 2
+    ]:
         file = harness.disk.open(f"{harness.path}/{note}", create=True)
         file.write_at(chance.randrange(file.size() + 1), [chance.randbytes(chance.randrange(60))])
     assert harness.open(clean=True, recovery_point=10, known_end=10, last_run=0).log_end_offset == 10

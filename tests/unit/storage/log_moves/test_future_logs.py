@@ -15,7 +15,7 @@ from barnabas.base.errors import ApiError
 from barnabas.base.timeline import Timeline
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.indexes.index_file import read_entries
-from barnabas.storage.loading import directory_check
+from barnabas.storage.loading import duplicate_partitions
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -75,8 +75,8 @@ class MoveHarness:
             config_for=lambda _: self.config, on_directory_failure=self.failed.append,
         )  # fmt: skip
         self.manager.registry.make_future_logs = self._make
-        twins = directory_check.find_twins(self.disk, ("/a", "/b"), self.assigned.get)
-        directory_check.set_aside(self.disk, twins, self.entropy)
+        twins = duplicate_partitions.find_twins(self.disk, ("/a", "/b"), self.assigned.get)
+        duplicate_partitions.set_aside(self.disk, twins, self.entropy)
         self.manager.start()
         self.manager.registry.settle_future_logs(self.assigned.get)
         return self.manager

@@ -155,7 +155,7 @@ def test_markers_of_fenced_producers_and_coordinators_are_refused(log: Log) -> N
     with pytest.raises(ApiError) as raised:
         end(epoch=2, coordinator_epoch=4)
     assert raised.value.code is ErrorCode.TRANSACTION_COORDINATOR_FENCED
-    assert log.producers.open_transaction_start(7) is None
+    assert log.producers.producers[7].txn_first_offset is None
 
 
 def test_a_marker_with_a_newer_epoch_fences_and_resets_the_sequence(log: Log) -> None:

@@ -25,12 +25,12 @@ from barnabas.metadata.metadata_log import DIRECTORY_NAME, MetadataLog, Metadata
 from barnabas.metadata.records import MetadataError, VersionedRecord
 from barnabas.operations.offline.doctor.findings import Finding, Fix, at_startup
 from barnabas.operations.offline.doctor.identity import describe, right_properties
-from barnabas.storage.loading.directory_check import cluster_of_last_use
+from barnabas.storage.loading.last_use import cluster_of_last_use
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
-from barnabas.storage.log_notes import UNCOMPACTED, UNTIERED
+from barnabas.storage.notes.damage_marks import UNCOMPACTED, UNTIERED
 from barnabas.system.disk import Disk
 from barnabas.system.overlay_disk import OverlayDisk
 

@@ -33,11 +33,11 @@ from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.letter_case import as_in_metadata
-from barnabas.storage.loading.directory_check import is_own_run
 from barnabas.storage.loading.evidence import DirectoryEvidence
+from barnabas.storage.loading.last_use import is_own_run
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.storage.log_notes import UNTIERED, suspect_facts
+from barnabas.storage.notes.damage_marks import UNTIERED, suspect_facts
 from barnabas.storage.partition_directory import FSCK_DIRECTORY, VOLUME_DIRECTORIES, parse_name
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,

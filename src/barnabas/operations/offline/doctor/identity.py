@@ -15,7 +15,8 @@ from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.log_replay import MetadataReplay
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.metadata.records import MetadataError
-from barnabas.storage.loading.directory_check import cluster_of_last_use, differs_in_one, partitions_in
+from barnabas.storage.loading.last_use import cluster_of_last_use, differs_in_one
+from barnabas.storage.loading.partition_listing import partitions_in
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.system.disk import Disk

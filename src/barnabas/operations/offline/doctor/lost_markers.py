@@ -16,10 +16,10 @@ from barnabas.operations.offline.doctor.findings import Finding, Loss
 from barnabas.operations.offline.doctor.producers import ProducerTracker, read_snapshot
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import parse_header
-from barnabas.storage import log_notes
 from barnabas.storage.indexes.aborts_check import stored_aborts
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.storage.notes import segment_notes
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.states import parse_marker
 from barnabas.storage.segment import LOG_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_stem
@@ -158,7 +158,7 @@ class LostMarkers:
 
     def _knows_all_aborts(self, loss: Loss) -> bool:
         """Whether the transaction indexes of the lost offsets are provably complete."""
-        notes = {one.base_offset: one for one in log_notes.read_segments(self._disk, self._path)}
+        notes = {one.base_offset: one for one in segment_notes.read_segments(self._disk, self._path)}
         due = loss.first_offset
         for note in sorted(notes.values()):
             if note.base_offset <= due < note.next_base and due <= loss.last_offset:

@@ -40,14 +40,13 @@ from barnabas.operations.offline.doctor.overlaps import without_repair_if_overla
 from barnabas.operations.offline.doctor.producers import ProducerTracker
 from barnabas.operations.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
-from barnabas.storage import log_notes, quarantine
+from barnabas.storage import quarantine
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.indexes.aborts_check import AbortsCheck
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
-from barnabas.storage.loading.directory_check import differs_in_one
 from barnabas.storage.loading.directory_survey import (
     DirectorySurvey,
     PartitionFiles,
@@ -56,6 +55,7 @@ from barnabas.storage.loading.directory_survey import (
 )
 from barnabas.storage.loading.evidence import unsynced_snapshots
 from barnabas.storage.loading.gone_segments import gone_segments, gone_text
+from barnabas.storage.loading.last_use import differs_in_one
 from barnabas.storage.loading.missing_start import sort_early_segments, still_missing
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import (
@@ -67,6 +67,7 @@ from barnabas.storage.loading.verdict import (
     judge,
     lost_start,
 )
+from barnabas.storage.notes import damage_marks, segment_notes
 from barnabas.storage.old_formats import OLD_FORMAT, confirmed_start
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
@@ -108,7 +109,7 @@ class PartitionToExamine:
         log_start_offset: from the checkpoint; 0 if it has no entry.
         topic_id: from the metadata; None if unknown.
         evidence: from the log directory.
-        last_run: see `log_notes.read_synced`.
+        last_run: see `synced_note.read_synced`.
         unsynced_from: without a clean shutdown, the offset from which startup rebuilds the derived files.
         keeps_start: it is a replica in a cluster; see `OpeningLog.keeps_start`.
         listed_segments: the base offsets of the segments with records that it had in a backup.
@@ -241,7 +242,10 @@ def _check_quarantine(
         cause = f"it has {count} records that the log lacks" if count else "you may delete it"
         report.add(_leftover(target, name, f"was removed from the log; dump-log reads it, and {cause}"))
     if any(lacking.values()) and (old := old_log(disk, target.path, is_compacted=target.compacted)):
-        count, is_copy = sum(lacking[path] for path, _ in old.values()), log_notes.COPYING_FILE in files.names
+        count, is_copy = (
+            sum(lacking[path] for path, _ in old.values()),
+            damage_marks.COPYING_FILE in files.names,
+        )
         how = "--repair lossless" + f" --copy-from {target.path}" * (not is_copy)
         cause = f"{count} records up to offset {old[max(old)][1] - 1} exist only in its quarantine"
         found = note(QUARANTINE, target.path, f"{cause}; {how} puts them back")
@@ -317,7 +321,7 @@ class _Examination:
             self._unsynced_snapshots = unsynced_snapshots(
                 files.snapshots, set(files.bases), self._rebuilt_from
             )
-        self._findings = log_notes.read_findings(disk, target.path)
+        self._findings = damage_marks.read_findings(disk, target.path)
         self._lost_segments = [
             *survey.lost_segments,
             *sorted(set(target.listed_segments).difference(files.bases)),
@@ -325,7 +329,7 @@ class _Examination:
         sizes = (
             {} if target.live else {n: disk.size(file_stem(target.path, n) + LOG_SUFFIX) for n in files.bases}
         )
-        notes = [] if self._evidence.has_outdated_notes else log_notes.read_segments(disk, target.path)
+        notes = [] if self._evidence.has_outdated_notes else segment_notes.read_segments(disk, target.path)
         self._gone = gone_segments(notes, sizes, set(survey.listed))
         self._markers = LostMarkers(
             disk, target.path, files.names, self._producers, is_clean=self._evidence.clean
@@ -583,7 +587,7 @@ class _Examination:
         report.evidence, report.verdict = evidence, judge(files, evidence)
         if report.verdict.state is State.DAMAGED:  # the marker adds nothing to the damage itself
             report.findings = [
-                one for one in report.findings if not one.file.endswith(log_notes.SUSPECT_FILE)
+                one for one in report.findings if not one.file.endswith(damage_marks.SUSPECT_FILE)
             ]
         end, known_end = report.log_end_offset, evidence.known_end or 0
         if (start := report.verdict.lost_from) is not None:

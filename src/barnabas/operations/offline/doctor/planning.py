@@ -15,9 +15,9 @@ from barnabas.operations.offline.doctor.overlaps import is_overlap
 from barnabas.operations.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.operations.offline.doctor.rewriting import SegmentRewrite
 from barnabas.operations.offline.doctor.scope import UNLIMITED, Scope
-from barnabas.storage import log_notes
 from barnabas.storage.batch_repair import Patch
 from barnabas.storage.loading.verdict import State
+from barnabas.storage.notes import synced_note
 from barnabas.storage.old_formats import OLD_FORMAT
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.replacement import base_offset_of, segments_in
@@ -136,7 +136,7 @@ def is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionRepor
         return False
     # A shutdown leaves a producer snapshot at the log's end, and a running broker's backup notes that end.
     newest = max(snapshots.offsets_in(disk.list_dir(target.path)), default=0)
-    noted = log_notes.read_synced(disk, target.path, log_notes.NO_RUN)
+    noted = synced_note.read_synced(disk, target.path, synced_note.NO_RUN)
     end = report.log_end_offset  # `cp copy/*` leaves the note of the log that it replaces
     return newest == end or (newest < end and noted is not None and noted.end == end)
 

@@ -52,7 +52,6 @@ from barnabas.operations.offline.doctor.rewriting import (
 )
 from barnabas.operations.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.operations.offline.doctor.sources import Staged, ask_sources, remove_staged
-from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.checkpoint_file import LOG_START_OFFSET_FILE, RECOVERY_POINT_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -65,6 +64,7 @@ from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.loading.verdict import Evidence, State
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.notes import damage_marks, synced_note
 from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.partition_metadata import write_topic_id
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
@@ -377,7 +377,7 @@ class _Repair:
         _change_files(disk, plan, backup, done)
         if plan.known_end is not None or (plan.report.hidden and plan.rebuild):
             with suppress(FileNotFoundError):  # it has the higher offsets
-                disk.unlink(f"{target.path}/{log_notes.SYNCED_FILE}")
+                disk.unlink(f"{target.path}/{synced_note.SYNCED_FILE}")
         if plan.known_end is not None:
             if key in points:
                 points[key] = min(points[key], plan.known_end)
@@ -625,7 +625,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
         log.close()
     except (ApiError, UnsupportedLogError) as error:
         raise CannotRepairError(f"{target.path}: {getattr(error, 'reason', error)}") from error
-    for name in (REBUILD_MARKER, log_notes.DAMAGED_FILE):
+    for name in (REBUILD_MARKER, damage_marks.DAMAGED_FILE):
         with suppress(FileNotFoundError):
             disk.unlink(f"{target.path}/{name}")
     if opening.has_lowered_start:

@@ -29,11 +29,11 @@ from barnabas.operations.offline.doctor.repair import (
 )
 from barnabas.operations.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.operations.offline.doctor.sources import Staged, ask_sources, remove_staged
-from barnabas.storage import log_notes
 from barnabas.storage.backup_marks import describe_file, incomplete_reason
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.notes import damage_marks, note_files, synced_note
 from barnabas.storage.partition_directory import delete_name, parse_name, stray_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.producer_state import snapshots
@@ -118,7 +118,7 @@ def _examine_copy(
     listed = {
         one: file for one, file in listed_files(disk, parent, parent).items() if one.startswith(f"{name}/")
     }
-    noted = log_notes.read_synced(disk, copy, log_notes.NO_RUN)
+    noted = synced_note.read_synced(disk, copy, synced_note.NO_RUN)
     ends = [noted.end if noted else 0, *map(base_offset_of, segments_in(disk, copy))]
     ends += [examine_root(disk, parent).recovery_point(key) or 0] if parent != root.path else []
     ends += snapshots.offsets_in(disk.list_dir(copy))
@@ -169,12 +169,12 @@ def _root_of(disk: Disk, found: Examination, key: TopicPartition) -> RootReport:
 
 def _copy_files(disk: Disk, copy: str, incoming: str) -> None:
     for name in disk.list_dir(copy):
-        if not name.startswith(log_notes.PREFIX):
+        if not name.startswith(note_files.PREFIX):
             copy_closed(file_calls.literal(f"{copy}/{name}"), file_calls.literal(f"{incoming}/{name}"))
             file_calls.sync_file(file_calls.literal(f"{incoming}/{name}"))
             if describe_file(disk, f"{incoming}/{name}") != describe_file(disk, f"{copy}/{name}"):
                 raise OSError(errno.EIO, "it differs from its original", f"{incoming}/{name}")
-    log_notes.mark(disk, incoming, log_notes.SUSPECT_FILE)
+    damage_marks.mark(disk, incoming, damage_marks.SUSPECT_FILE)
 
 
 def _try_with_tier(disk: Disk, found: Examination, incoming: PartitionToExamine, end: int) -> int:

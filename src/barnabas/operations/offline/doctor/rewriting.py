@@ -19,7 +19,7 @@ from barnabas.system.disk import Disk, DiskFile
 
 TEMPORARY_SUFFIX = broker_files.REWRITTEN.suffix
 REBUILD_MARKER = broker_files.REBUILD_MARKER.name
-"""Marks an interrupted repair of release 0.4.0. Today's is `log_notes.SUSPECT_FILE`."""
+"""Marks an interrupted repair of release 0.4.0. Today's is `damage_marks.SUSPECT_FILE`."""
 _PIECE_BYTES = 4 * 1024 * 1024
 _DELTA_MAX = 2**31 - 1
 

@@ -25,10 +25,10 @@ from barnabas.operations.offline.doctor.partition import PartitionToExamine
 from barnabas.operations.offline.doctor.remote import history_of, objects_of
 from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader
-from barnabas.storage import log_notes
 from barnabas.storage.batch_repair import header_at
 from barnabas.storage.checkpoints.checkpoint_file import CLEANER_OFFSET_FILE, LEADER_EPOCH_FILE
 from barnabas.storage.deletions import remove_tree
+from barnabas.storage.notes import missing_start_note, segment_notes
 from barnabas.storage.partition_directory import delete_name
 from barnabas.storage.repair.proof import has_epoch, is_whole
 from barnabas.storage.repair.ranges import STAGED_SUFFIX, Stage, read_file, stage_replacement
@@ -349,10 +349,15 @@ class NamedCopy:
         """Return how many bytes the range had, by its corrupt bytes and by the notes on closed segments."""
         corrupt = (loss.end or 0) - (loss.position or 0)
         disk, path, evidence = self._disk, self._target.path, self._report.evidence
-        stored = (*log_notes.read_missing_segments(disk, path), *log_notes.read_segments(disk, path))
+        stored = (
+            *missing_start_note.read_missing_segments(disk, path),
+            *segment_notes.read_segments(disk, path),
+        )
         is_segment = loss.file.endswith(LOG_SUFFIX)
         base = base_offset_of(loss.file) if is_segment else loss.loss.first_offset
-        chain = log_notes.chain_of({one.base_offset: one for one in stored}, base, loss.loss.last_offset + 1)
+        chain = segment_notes.chain_of(
+            {one.base_offset: one for one in stored}, base, loss.loss.last_offset + 1
+        )
         if not chain or evidence is None or evidence.has_outdated_notes:
             return {corrupt}
         present = disk.size(loss.file) if is_segment else 0

@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from barnabas.base.text import C_COMMENTS, NotTextError, checked_text, decode_escaped
+from barnabas.base.text import NotTextError, check_parsed, decode_escaped, marked_text
 from barnabas.operations.registry.formats import protoc
 from barnabas.operations.registry.formats.protobuf_source import declared_names, imports_of
 from barnabas.operations.registry.formats.protobuf_text import quoted
@@ -110,7 +110,7 @@ class Sources:
             text, error = "", None
             try:
                 text = decode_escaped(self._read(path))
-                checked_text(text, C_COMMENTS)
+                text = marked_text(text)
             except NotTextError as not_text:
                 error = f"{self._shown(path).as_posix()}: {not_text}"
             text = re.sub(r"\r\n?", "\n", text).encode(errors="replace").decode()
@@ -185,7 +185,21 @@ class Sources:
                 self._skip(group, blamed[1], reason)
                 pending.append(group)
             else:
-                yield files[:-1], shown
+                if self._skip_undecoded(group, files[:-1]):
+                    pending.append(group)
+                else:
+                    yield files[:-1], shown
+
+    def _skip_undecoded(self, group: _Group, files: Sequence[Any]) -> bool:
+        """Skip the files that have other bytes than UTF-8 outside comments. Return whether there are any."""
+        count = len(group.files)
+        for one in files:
+            try:
+                check_parsed(one.SerializeToString())
+            except NotTextError as error:
+                if file := group.files.get(one.name):
+                    self._skip(group, one.name, f"{self._shown(file.path).as_posix()}: {error}")
+        return len(group.files) < count
 
     def _skip(self, group: _Group, name: str, reason: str) -> None:
         """Take a broken file out of its group, with the files that import it."""
