@@ -1,4 +1,4 @@
-"""Times `schemas`, a redrive, the check of a file and the first read after a restart, at two sizes.
+"""Times `schemas`, a redrive, the check of a file, a copy and the first read after a restart, at two sizes.
 
 python -m benchmarks.operator_tools [--quick]
 """
@@ -19,6 +19,7 @@ from typing import NamedTuple
 from confluent_kafka import Producer
 
 from barnabas.client.cluster import Cluster
+from barnabas.operations.registry.client import RegistryClient
 from barnabas.operations.registry.model import Schema, Version
 from barnabas.operations.registry.store import Store
 from barnabas.operations.web.console.visit import url
@@ -46,13 +47,16 @@ class Timing(NamedTuple):
     memory_mb: float | None = None
 
 
-def command(task: str, items: int, expected: str, *arguments: object) -> Timing:
+def command(task: str, items: int, expected: str, *arguments: object, saved_as: Path | None = None) -> Timing:
     line = [sys.executable, "-c", PRINT_PEAK_KIB, sys.executable, "-m", "barnabas", *map(str, arguments)]
     began_s = time.monotonic()
     output, _, peak_kib = subprocess.check_output(line, text=True).rstrip().rpartition("\n")
+    seconds = time.monotonic() - began_s
+    if saved_as is not None:
+        saved_as.write_text(output)
     if expected not in output:
         raise BenchmarkError(f"{task} did not print {expected!r}, but {output[-300:]!r}")
-    return Timing(task, items, time.monotonic() - began_s, int(peak_kib) * 1024 / 1e6)
+    return Timing(task, items, seconds, int(peak_kib) * 1024 / 1e6)
 
 
 def page(task: str, items: int, expected: str, visitor: Visitor, path: str) -> Timing:
@@ -135,6 +139,21 @@ def file_check(broker: ConsoleBroker, count: int) -> Timing:
     return command("`produce`, check of a file, lines", count, f"line {count}", *arguments)
 
 
+def copies(broker: ConsoleBroker, registry: str, count: int) -> Iterator[Timing]:
+    fields = [{"name": "id", "type": "int"}, {"name": "note", "type": "string"}]
+    schema = Schema(type="AVRO", text=json.dumps({"type": "record", "name": "Order", "fields": fields}))
+    encode = RegistryClient(registry).encoder("orders-value", schema)
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "queue.buffering.max.messages": count})
+    for index in range(count):
+        producer.produce("orders", encode(json.dumps({"id": index, "note": f"{index:0{VALUE_BYTES}}"})))
+    producer.flush()
+    where, path = ("-b", broker.bootstrap, "--schema-registry", registry), broker.directory / "orders.jsonl"
+    dump = "consume", "orders", "--from-beginning", "--exit-at-end", "-o", "json", "-q", *where
+    yield command("`consume`, decoded dump, Avro records", count, f'"id":{count - 1},', *dump, saved_as=path)
+    load = "produce", "copy", path, "--input", "json", *where
+    yield command("`produce` of that dump, Avro records", count, f"produced {count:,} records", *load)
+
+
 def first_reads(broker: ConsoleBroker, count: int) -> Iterator[Timing]:
     def restart() -> None:
         broker.stop()
@@ -162,6 +181,7 @@ def timings(divisor: int) -> Iterator[Timing]:
         write_letters(broker, count)
         yield from redrives(broker, count)
         yield file_check(broker, count)
+        yield from copies(broker, f"http://127.0.0.1:{port}", count // 10)
         yield from first_reads(broker, count)
 
 

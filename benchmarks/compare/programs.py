@@ -264,7 +264,7 @@ PROGRAMS = {
         " from its launch, and its memory is its peak resident size. Growth is the time for each item at"
         " the large size, divided by that at the small size, which includes starting the command. The dead"
         " letters have values of 200 bytes, in six partitions. The file has JSON lines of that size, and"
-        " the check refuses its last line, so nothing is sent.",
+        " the check refuses its last line, so nothing is sent. The Avro records have a string of that size.",
     ),
     "upkeep": Program(
         title="Cluster commands at two sizes",

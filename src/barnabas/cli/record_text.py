@@ -198,7 +198,7 @@ def record_from_json(
     """
     try:
         text = line.decode()
-        document = json.loads(text)
+        document, texts = json.loads(text), _FieldTexts(text)
         if not isinstance(document, dict) or "value" not in document:
             hint = _ONE_PER_LINE if isinstance(document, list) else _WHOLE_LINES
             raise InputError(f'expected an object with a "value" field; {hint}')
@@ -211,12 +211,12 @@ def record_from_json(
             warn(f"ignoring the fields {', '.join(sorted(unknown))}; {_WHOLE_LINES}")
         origins = {}
         if as_json or not _NOTE_FIELDS.isdisjoint(document):
-            found = {name: _origin(document, name, text) for name in ("key", "value")}
+            found = {name: _origin(document, name, texts) for name in ("key", "value")}
             origins = {name: origin for name, origin in found.items() if origin is not None}
             as_json = (*as_json, *(name for name, origin in origins.items() if origin.is_decoded))
         return InputRecord(
-            key=_content(document, "key", text, as_json),
-            value=_content(document, "value", text, as_json),
+            key=_content(document, "key", texts, as_json),
+            value=_content(document, "value", texts, as_json),
             headers=_headers_from_json(document.get("headers") or []),
             partition=_integer(document, "partition"),
             timestamp_ms=_timestamp(document),
@@ -236,7 +236,7 @@ def record_from_json(
         raise InputError(str(error)) from None
 
 
-def _origin(document: dict[str, Any], name: str, text: str) -> Origin | None:
+def _origin(document: dict[str, Any], name: str, texts: _FieldTexts) -> Origin | None:
     """Return what the line says about its "key" or "value", or None unless `consume` wrote that."""
     schema_id, stored, is_edited = _integer(document, f"{name}_schema_id"), None, False
     is_decoded = schema_id is not None or document.get(f"{name}_stored") is not None
@@ -244,9 +244,9 @@ def _origin(document: dict[str, Any], name: str, text: str) -> Origin | None:
     if name not in document:
         return None
     if is_decoded:
-        stored, is_edited = read_stored_note(name, dict(_field_texts(text))[name], document)
+        stored, is_edited = read_stored_note(name, texts.of(name), document)
     elif (has_error or "offset" in document) and (_is_bytes(document[name]) or f"{name}_format" in document):
-        stored = _content(document, name, text, ())
+        stored = _content(document, name, texts, ())
     else:
         return None
     return Origin(
@@ -274,20 +274,20 @@ def _timestamp(document: dict[str, Any]) -> int | None:
     return timestamp_ms
 
 
-def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:
+def _content(document: dict[str, Any], name: str, texts: _FieldTexts, as_json: Sequence[str]) -> bytes | None:
     content = document.get(name)
     if content is not None and name not in as_json and f"{name}_format" in document:
         known = KEY_FORMATS if name == "key" else NUMBER_FORMATS
         if (format_name := str(document[f"{name}_format"])) not in known:
             raise InputError(f'"{name}_format" must be one of {", ".join(known)}')
         if (number := KEY_FORMATS[format_name].number) is not None:
-            return number.encode(dict(_field_texts(text))[name])
+            return number.encode(texts.of(name))
     if content is None and name in as_json and document.get(f"{name}_encoded_null") is True:
         return b"null"  # an encoded null, which is no tombstone
     if content is None or (_is_bytes(content) and name not in as_json):
         return bytes_from_json(content)
     # Encoding it again would round numbers and reformat the user's text.
-    return dict(_field_texts(text))[name].encode()
+    return texts.of(name).encode()
 
 
 def _key_window(document: dict[str, Any]) -> bytes:
@@ -302,15 +302,27 @@ def _key_window(document: dict[str, Any]) -> bytes:
         raise InputError(f'"key_window": {error}') from None
 
 
-def _field_texts(text: str) -> Iterator[tuple[str, str]]:
-    """Yield the name and the value's source text for each field of a valid JSON object."""
-    end = 0
-    while (start := text.find('"', end)) >= 0:
-        name, start = _decode_at(text, start)
-        while text[start] in ": \t\r\n":
-            start += 1
-        _, end = _decode_at(text, start)
-        yield name, text[start:end]
+class _FieldTexts:
+    """The source text of each field of a valid JSON object, which is found only if any is needed."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._found: dict[str, str] = {}
+
+    def of(self, name: str) -> str:
+        if not self._found:
+            self._found = dict(self._fields(self._text))
+        return self._found[name]
+
+    @staticmethod
+    def _fields(text: str) -> Iterator[tuple[str, str]]:
+        end = 0
+        while (start := text.find('"', end)) >= 0:
+            name, start = _decode_at(text, start)
+            while text[start] in ": \t\r\n":
+                start += 1
+            _, end = _decode_at(text, start)
+            yield name, text[start:end]
 
 
 def _integer(document: dict[str, Any], name: str) -> int | None:
