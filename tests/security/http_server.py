@@ -1,8 +1,19 @@
-"""An HTTP server on loopback that records its requests."""
+"""An HTTP server on loopback that records its requests, and a token request to send to it."""
 
 import threading
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from barnabas.security.client_config import ClientSecurity
+
+CONTENT = '{"access_token": "t"}'
+
+
+def token(url):
+    properties = {"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER"}
+    for key, text in ("token.endpoint.url", url), ("client.id", "a"), ("client.secret", "b"):
+        properties[f"sasl.oauthbearer.{key}"] = text
+    return ClientSecurity.from_lookup(properties.get).credentials.token()
 
 
 @contextmanager

@@ -16,8 +16,7 @@ from barnabas.security.client_tls import client_tls
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.proxies import proxy_for
 from barnabas.tiered.store import StoreError, open_store
-from tests.security.http_server import serving
-from tests.security.test_https import CONTENT, token
+from tests.security.http_server import CONTENT, serving, token
 
 
 def send(url, **options):

@@ -15,10 +15,8 @@ from barnabas.operations.registry.errors import RegistryError
 from barnabas.operations.web.console.access import Target
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.documents import read_document
-from tests.security.http_server import serving
+from tests.security.http_server import CONTENT, serving, token
 from tests.security.login_cases import Identity
-
-CONTENT = '{"access_token": "t"}'
 
 
 @pytest.fixture
@@ -46,13 +44,6 @@ def private(tmp_path, monkeypatch):
     ) as server:
         server.authority = authority.pem
         yield server
-
-
-def token(url):
-    properties = {"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER"}
-    for key, text in ("token.endpoint.url", url), ("client.id", "a"), ("client.secret", "b"):
-        properties[f"sasl.oauthbearer.{key}"] = text
-    return ClientSecurity.from_lookup(properties.get).credentials.token()
 
 
 def download(url, login=None):
