@@ -22,7 +22,7 @@ from barnabas.security.errors import AuthenticationError
 _BUNDLES_MAX = 128
 _RETRIES = 4
 _RETRY_AFTER_S = 5.0
-"""Once every address has failed, requests fail immediately for this long, so that consumers do not stall."""
+"""After a lookup fails at every address, requests fail at once for this long, so consumers do not stall."""
 
 
 class _Address:
@@ -127,9 +127,10 @@ class RegistryClient:
                 return address.request(method, path, content)
             except _UnavailableError as error:
                 failures.append(error)
-        self._outage_reason = "; ".join(map(str, failures))
-        self._outage_end_s = time.monotonic() + _RETRY_AFTER_S
-        raise RegistryError(failures[-1].code, self._outage_reason)
+        reason = "; ".join(map(str, failures))
+        if method == "GET":  # a registry that cannot store a change may still serve lookups
+            self._outage_end_s, self._outage_reason = time.monotonic() + _RETRY_AFTER_S, reason
+        raise RegistryError(failures[-1].code, reason)
 
     def _get(self, path: str) -> tuple[int, Schema]:
         document = self.request("GET", path)
