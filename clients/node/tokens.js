@@ -1,11 +1,32 @@
 // The OAuth tokens of one KafkaJS client, which asks its provider at every login.
 "use strict";
 
+const { once } = require("node:events");
+const http = require("node:http");
+const { text } = require("node:stream/consumers");
+
 /** The part of a token's lifetime after which it is replaced, as in Java's client and librdkafka. */
 const REFRESH_FACTOR = 0.8;
 
 /** KafkaJS logs in again 10 s before a token's end, and with the same token would do so for every request. */
 const REFRESH_MARGIN_S = 15;
+
+/**
+ * Posts a form and returns the JSON response. With NODE_USE_ENV_PROXY, `fetch` and the global agent would
+ * send the secret for this loopback endpoint to a proxy.
+ * @param {string} url
+ * @param {Record<string, string>} form
+ */
+async function post(url, form) {
+  const headers = { "Content-Type": "application/x-www-form-urlencoded" };
+  const request = http.request(url, { method: "POST", headers, agent: new http.Agent() });
+  const [response] = await once(request.end(String(new URLSearchParams(form))), "response");
+  const body = await text(response);
+  if (response.statusCode !== 200) {
+    throw new Error(`the token endpoint responded with ${response.statusCode}`);
+  }
+  return JSON.parse(body);
+}
 
 /**
  * Returns an `oauthBearerProvider` that keeps its token, and uses it to its end if a renewal fails.
@@ -20,16 +41,14 @@ function tokenProvider(config) {
 
   async function refresh() {
     const askedAtS = process.uptime();
-    const response = await fetch(config["sasl.oauthbearer.token.endpoint.url"], {
-      method: "POST",
-      body: new URLSearchParams({
+    const { access_token: value, expires_in: lifetimeS } = await post(
+      config["sasl.oauthbearer.token.endpoint.url"],
+      {
         grant_type: "client_credentials",
         client_id: principal,
         client_secret: config["sasl.oauthbearer.client.secret"],
-      }),
-    });
-    if (!response.ok) throw new Error(`the token endpoint responded with ${response.status}`);
-    const { access_token: value, expires_in: lifetimeS } = /** @type {any} */ (await response.json());
+      },
+    );
     const freshS = Math.min(REFRESH_FACTOR * lifetimeS, lifetimeS - REFRESH_MARGIN_S);
     kept = { value, refreshAtS: askedAtS + freshS, expiresAtS: askedAtS + lifetimeS };
   }
