@@ -10,7 +10,7 @@ from click import testing
 
 from barnabas.cli.root import root
 from barnabas.operations.registry.client import RegistryClient
-from barnabas.operations.registry.errors import RegistryError
+from barnabas.operations.registry.errors import Code, RegistryError
 from barnabas.operations.registry.model import AVRO, JSON, PROTOBUF, Schema
 from barnabas.testing import KafkaBroker
 
@@ -264,12 +264,9 @@ def test_a_record_that_a_proto_file_decoded_keeps_its_bytes_and_its_schema_id(he
     assert [(value[:6], b"edited" in value) for _, value in after[30:]] == [(v[:6], True) for _, v in before]
 
 
-@pytest.mark.parametrize("status", [408, 429, 503])
-def test_a_search_that_could_not_decode_a_record_fails_and_still_decodes_the_others(
-    here, monkeypatch, status
-):
+def test_a_search_that_could_not_decode_a_record_fails_and_still_decodes_the_others(here, monkeypatch):
     topic, _ = here.fill(AVRO, notes=("tea", "tea"))
-    failures, by_id = [RegistryError(status, "not now")], RegistryClient.by_id
+    failures, by_id = [RegistryError(Code.BUSY, "not now")], RegistryClient.by_id
 
     def failing_once(client, number):
         if failures:

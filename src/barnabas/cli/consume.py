@@ -241,9 +241,7 @@ def command(
     share_group: str | None = None,
     ack: str | None = None,
     before_time: int | None = None,
-    key: bytes | None = None,
     headers: tuple[tuple[str, bytes | None], ...] = (),
-    contains: bytes | None = None,
     keys: tuple[bytes, ...] = (),
     value_texts: tuple[bytes, ...] = (),
     **decoding: Any,
@@ -261,9 +259,7 @@ def command(
       barnabas consume orders --from-beginning --schema-registry http://localhost:8081
       barnabas consume orders --from-beginning --proto protos/ --value-message shop.Order
     """
-    wanted = RecordFilter(
-        key=key, keys=keys, value_contains=contains, value_texts=value_texts, headers=headers
-    )
+    wanted = RecordFilter(keys=keys, value_texts=value_texts, headers=headers)
     _check_combinations(click.get_current_context().params, wanted)
     as_text, decoder = _template(output, template, null), chosen_decoder(timeout, **decoding)
     render = _renderer(as_text, template, decoder, quiet=quiet)

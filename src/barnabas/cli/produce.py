@@ -185,7 +185,6 @@ def command(
     separators = {"--key-separator": key_separator, "--headers-separator": headers_separator}
     _check_separators(input_format, {"--delimiter": delimiter, "--null": null, **separators})
     line_format = LineFormat(key_separator=key_separator, headers_separator=headers_separator, null=null)
-    fixed_headers = tuple((name, content.encode("utf-8", "surrogateescape")) for name, content in headers)
     progress = Progress("produced", quiet=quiet or output == "json")
     delivered, encoder = Delivered(), Encoder(topic, timeout, schema_options)
     with connect(bootstrap_server, timeout) as cluster:
@@ -209,7 +208,7 @@ def command(
             line_format=line_format,
             encoder=encoder,
             key=key,
-            headers=fixed_headers,
+            headers=tuple((name, text.encode("utf-8", "surrogateescape")) for name, text in headers),
             partitions=None if repartition or partition is not None else producer.partitions,
             limits=limits,
             linger_ms=linger,

@@ -172,10 +172,14 @@ def command(
             return
         partition, offset = resend(cluster, record, copy, to, to_partition, partitioner=partitioner, own=own)
         print_warnings(filter(None, [mark_resent(cluster, record, copy, to, group, own=own)]))
+    _print_place(to, partition, offset, output)
+
+
+def _print_place(topic: str, partition: int, offset: int, output: str) -> None:
     if output == "json":
-        print_json({"topic": to, "partition": partition, "offset": offset})
+        print_json({"topic": topic, "partition": partition, "offset": offset})
     else:
-        print_line(f"written to {to}-{partition} at offset {offset}")
+        print_line(f"written to {topic}-{partition} at offset {offset}")
 
 
 def _check_combinations(given: dict[str, Any]) -> None:

@@ -13,7 +13,6 @@ from barnabas.operations.registry.formats import EXACT, Parsed, Style
 
 HEADER_BYTES: Final = 5
 _IDS_MAX: Final = 200
-_TRANSIENT: Final = (408, 429)
 
 
 def schema_id(data: bytes | None) -> int:
@@ -56,7 +55,7 @@ class Decoder:
             if len(self._failures) == _IDS_MAX:
                 self._failures.clear()
             kind = DataError if error.status in (404, 422) else LookupFailedError
-            if error.status < 500 and error.status not in _TRANSIENT:
+            if error.status < 500:
                 self._failures[number] = (kind, str(error))
             raise kind(str(error)) from None
 
