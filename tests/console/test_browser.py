@@ -49,7 +49,7 @@ def test_the_console_shows_a_failed_disk_a_killed_broker_and_its_recovery(page, 
         follow(page, "link", "Overview")
         shutil.move(tmp_path / "<b injected>", tmp_path / "unmounted")
         expect(page.locator("main")).to_contain_text("<b injected> on broker 1 has failed")
-        expect(page.locator("main")).to_contain_text("2 partitions have no leader")
+        expect(page.locator("main")).to_contain_text("no leader for 2 partitions")
         audit(page, "failed-disk")
         assert "unavailable: 2" in Visitor(own.url)("/records?topic=orders")[1]
         page.goto(f"{own.url}/topic?topic=orders")

@@ -430,7 +430,7 @@ def test_the_produce_form_gives_its_reasons_and_internal_topics_are_refused(page
     page.goto(url("/produce", topic=name))
     submit(page, "Produce record", value="no key")
     expect(page.get_by_role("alert")).to_contain_text("a compacted topic needs a key")
-    assert "a compacted topic needs a key" in run(broker, f"produce {name}", text="no key\n").stderr
+    assert "a compacted topic needs one" in run(broker, f"produce {name}", text="no key\n").stderr
     groups.commit_offsets(cluster, "any", {(name, 0): 0})
     admin.create_topic(cluster, "__own")
     for path, internal in itertools.product(("/produce", "/delete"), ("__own", "__consumer_offsets")):
