@@ -2,6 +2,7 @@
 
 import fcntl
 import gc
+import logging
 import re
 import shlex
 from collections.abc import Callable, Iterator
@@ -267,6 +268,13 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 def port_reservations() -> Iterator[None]:
     with ports.RESERVATIONS:
         yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def request_log_level() -> Iterator[None]:
+    """A broker in this process can turn the request log on, which takes later tests off the fast path."""
+    yield
+    logging.getLogger("kafka.request.logger").setLevel(logging.NOTSET)
 
 
 @pytest.fixture(scope="session")
