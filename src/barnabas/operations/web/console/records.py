@@ -1,6 +1,7 @@
 """Browsing and tailing records, with bounded work and memory for each page."""
 
 import heapq
+import json
 import math
 import time
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -20,7 +21,7 @@ from barnabas.client.errors import ConnectionLostError
 from barnabas.client.key_formats import KEY_FORMATS, Guess
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.client.record_filter import RecordFilter
-from barnabas.client.record_json import record_to_json
+from barnabas.client.record_json import record_document
 from barnabas.client.selection import held_back, held_back_text, read_record
 from barnabas.operations.redrive.dead_letters import BINARY_NUMBERS, NO_OWN_HEADERS, parse_letter
 from barnabas.operations.web.console.access import TIMEOUT_S
@@ -282,6 +283,15 @@ def _fits_page(part: str, guess: Guess, rows: Sequence[Row]) -> bool:
     return 2 * sum(map(KEY_FORMATS[guess.name].fits, whole)) >= len(whole)
 
 
+def _json_line(record: ConsumedRecord, decoder: RecordDecoder) -> bytes:
+    """The fingerprints let `produce` find the record's schemas in a registry that has other ids."""
+    document = record_document(record)
+    for part in ("key", "value"):
+        if found := decoder.schema_fingerprint(getattr(record, part)):
+            document[f"{part}_schema_fingerprint"] = found
+    return json.dumps(document, ensure_ascii=False).encode() + b"\n"
+
+
 def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> Generator[bytes]:
     """Yield all matches with their stored bytes, in pieces that each take a short time."""
     decoder, lines = RecordDecoder(visit, math.inf), bytearray()
@@ -290,7 +300,7 @@ def _json_lines(visit: Visit, spans: dict[int, range], wanted: RecordFilter) -> 
             until_s = time.monotonic() + STEP_S
             for one in Scan(visit, number, wanted, decoder, math.inf).read(span):
                 if one is not None:
-                    lines += record_to_json(one)
+                    lines += _json_line(one, decoder)
                 if len(lines) >= _PIECE_BYTES or time.monotonic() > until_s:
                     yield bytes(lines)
                     lines, until_s = bytearray(), time.monotonic() + STEP_S

@@ -174,6 +174,8 @@ def _edited(visit: Visit, decoder: RecordDecoder, name: str, data: bytes | None)
         if chosen == "json":
             if note:
                 raise InputError(f"{note} Choose Text to store JSON without a schema.")
+            if (decoded := decoder.as_json(name, data)).form == "json":  # the page did not decode it
+                return decoded.edited(text)
             json.loads(text)
         return editing.from_hex(text) if chosen == "hex" else text.encode()
     except (ValueError, RecursionError) as error:

@@ -3,7 +3,9 @@
 They read the `_schemas` topic as the user, so they also work when the registry runs on another broker.
 """
 
+import hashlib
 import time
+from contextlib import suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
@@ -13,8 +15,8 @@ from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.operations.registry import editing, serde
 from barnabas.operations.registry.difference import difference, shown_text
 from barnabas.operations.registry.errors import Code, DataError, RegistryError
-from barnabas.operations.registry.formats import Parsed, Style, missing_packages
-from barnabas.operations.registry.model import PROTOBUF, Version
+from barnabas.operations.registry.formats import Parsed, Parser, Style, missing_packages
+from barnabas.operations.registry.model import PROTOBUF, Bundle, Schema, Version
 from barnabas.operations.registry.state import State
 from barnabas.operations.web.console.access import TIMEOUT_S, UserCluster
 from barnabas.operations.web.console.visit import InputError, Row, Visit
@@ -81,6 +83,15 @@ def subject(visit: Visit) -> Row:
         "level": state.config(name)["compatibilityLevel"],
         "mode": state.mode(name),
     }
+
+
+def fingerprint(bundle: Bundle, parser: Parser) -> str:
+    """Return the hash of a schema and its references by which `produce` finds it in any registry."""
+    earlier, texts = dict[str, Schema](), []
+    for name, schema in (*bundle.imports.items(), ("", bundle.schema)):
+        texts.append(f"{schema.type} {parser.parse(Bundle(schema, dict(earlier))).canonical}")
+        earlier[name] = schema
+    return hashlib.sha256(ascii(sorted(texts)).encode()).hexdigest()[:32]
 
 
 class _Schemas:
@@ -193,6 +204,7 @@ class RecordDecoder(_Schemas):
         }
         self._chosen = {name for name, one in self._formats.items() if one or visit.message_name(name)}
         self._decoder = serde.Decoder(self._find, Style(is_exact=False))
+        self._fingerprints: dict[int, str] = {}
 
     def _has_schema(self, data: bytes) -> bool:
         """Without a registry, what looks like a schema id is just a binary value."""
@@ -239,12 +251,32 @@ class RecordDecoder(_Schemas):
 
     def editable(self, name: str, data: bytes | None) -> editing.Editable:
         """Return the "key" or "value" for editing, or raise DataError."""
-        if data is not None and self._is_on:
-            if self._visit.message_name(name):
-                return editing.with_message(data, self._message(name))
-            if self._has_schema(data):
+        return self.as_json(name, data) if self._is_on else editing.as_plain(data)
+
+    def as_json(self, name: str, data: bytes | None) -> editing.Editable:
+        """Return what `editable` does when decoding is on. A record's own schema comes before a message."""
+        has_message = bool(self._visit.message_name(name))
+        if data is not None and self._has_schema(data):
+            try:
                 return editing.with_schema(data, self._find)
+            except DataError:
+                if not has_message:
+                    raise
+        if data is not None and has_message:
+            return editing.with_message(data, self._message(name))
         return editing.as_plain(data)
+
+    def schema_fingerprint(self, data: bytes | None) -> str:
+        """Return the fingerprint of the schema that decodes a key or value, or ""."""
+        if data is None or not self._has_schema(data) or isinstance(state := self._registry, str):
+            return ""
+        with suppress(DataError, RegistryError):
+            self._decoder.decode(data)  # a number can start like a schema id
+            if (number := serde.schema_id(data)) not in self._fingerprints:
+                bundle = state.bundle(state.schema(number))
+                self._fingerprints[number] = fingerprint(bundle, self._visit.console.parser)
+            return self._fingerprints[number]
+        return ""
 
     def part(self, part: Row | None, name: str = "value") -> Row | None:
         """Return a key or value decoded, with its `schema_id` or `message`, or undecoded, with the `problem`.
