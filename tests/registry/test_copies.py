@@ -11,7 +11,8 @@ from click import testing
 from barnabas.cli.root import root
 from barnabas.operations.registry.client import RegistryClient
 from barnabas.operations.registry.errors import Code, RegistryError
-from barnabas.operations.registry.model import AVRO, JSON, PROTOBUF, Schema
+from barnabas.operations.registry.formats import Parser
+from barnabas.operations.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema
 from barnabas.testing import KafkaBroker
 
 _NUMBERS = itertools.count()
@@ -285,3 +286,11 @@ def test_a_search_is_complete_although_binary_data_starts_with_a_zero_byte(here)
     here.run("consume binary --from-beginning --exit-at-end --contains tea", "variable")
     here.kafka.produce("binary", b"\0\0\1\0\0 of another registry")
     here.run("consume binary --from-beginning --exit-at-end --contains tea", "variable", code=1)
+
+
+def test_the_fingerprints_that_dumps_hold_do_not_change():
+    assert [Parser().fingerprint(Bundle(schema(kind, "Order", 1), {})) for kind in FORMATS] == [
+        "8d986dd194ade359aa22ec02fcd7fee5",
+        "cc0edbc6fb9e5c56080ea8135b8a1a42",
+        "bbe2f5061865fbb9b765fbce766109bb",
+    ]

@@ -1,6 +1,5 @@
 """A schema registry REST client, for the command line and the test fixtures."""
 
-import hashlib
 import json
 import re
 import time
@@ -108,7 +107,9 @@ class RegistryClient:
         self._addresses = [_Address(one, login_for(one), timeout_s) for one in registry_urls(url)]
         self._parser = Parser()
         self._bundle = lru_cache(_BUNDLES_MAX)(self._fetch_bundle)
-        self.fingerprint = lru_cache(_BUNDLES_MAX)(self._compute_fingerprint)
+        self.fingerprint = lru_cache(_BUNDLES_MAX)(
+            lambda number: self._parser.fingerprint(self._bundle(number))
+        )
         self._outage_end_s, self._outage_reason = 0.0, ""
 
     def request(self, method: str, path: str, body: object = None) -> Any:
@@ -149,14 +150,6 @@ class RegistryClient:
 
     def by_id(self, schema_id: int) -> Parsed:
         return self._parser.parse(self._bundle(schema_id))
-
-    def _compute_fingerprint(self, schema_id: int) -> str:
-        """Return a hash of a schema and its references that is the same in every registry."""
-        bundle, earlier, texts = self._bundle(schema_id), dict[str, Schema](), []
-        for name, schema in (*bundle.imports.items(), ("", bundle.schema)):
-            texts.append(f"{schema.type} {self._parser.parse(Bundle(schema, dict(earlier))).canonical}")
-            earlier[name] = schema
-        return hashlib.sha256(ascii(sorted(texts)).encode()).hexdigest()[:32]
 
     def encoder(
         self, subject: str, schema: Schema | None = None, message: str | None = None, style: Style = EXACT

@@ -156,6 +156,17 @@ class Parser:
             f"{normalize}{bundle.guid}", lambda: self.parse(bundle, before_work).identity(normalize=normalize)
         )
 
+    def fingerprint(self, bundle: Bundle) -> str:
+        """Return a hash of a schema and its references that is the same in every registry.
+
+        Dumps hold it, so it must not change.
+        """
+        earlier, texts = dict[str, Schema](), []
+        for name, schema in (*bundle.imports.items(), ("", bundle.schema)):
+            texts.append(f"{schema.type} {self.parse(Bundle(schema, dict(earlier))).canonical}")
+            earlier[name] = schema
+        return hashlib.sha256(ascii(sorted(texts)).encode()).hexdigest()[:32]
+
     def outline(self, schema: Schema, before_work: Callable[[], None]) -> tuple[bytes, ...]:
         def extract() -> list[str]:
             before_work()

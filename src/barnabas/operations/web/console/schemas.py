@@ -3,7 +3,6 @@
 They read the `_schemas` topic as the user, so they also work when the registry runs on another broker.
 """
 
-import hashlib
 import time
 from contextlib import suppress
 from functools import cached_property, partial
@@ -15,8 +14,8 @@ from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.operations.registry import editing, serde
 from barnabas.operations.registry.difference import difference, shown_text
 from barnabas.operations.registry.errors import Code, DataError, RegistryError
-from barnabas.operations.registry.formats import Parsed, Parser, Style, missing_packages
-from barnabas.operations.registry.model import PROTOBUF, Bundle, Schema, Version
+from barnabas.operations.registry.formats import Parsed, Style, missing_packages
+from barnabas.operations.registry.model import PROTOBUF, Version
 from barnabas.operations.registry.state import State
 from barnabas.operations.web.console.access import TIMEOUT_S, UserCluster
 from barnabas.operations.web.console.visit import InputError, Row, Visit
@@ -83,15 +82,6 @@ def subject(visit: Visit) -> Row:
         "level": state.config(name)["compatibilityLevel"],
         "mode": state.mode(name),
     }
-
-
-def fingerprint(bundle: Bundle, parser: Parser) -> str:
-    """Return the hash of a schema and its references by which `produce` finds it in any registry."""
-    earlier, texts = dict[str, Schema](), []
-    for name, schema in (*bundle.imports.items(), ("", bundle.schema)):
-        texts.append(f"{schema.type} {parser.parse(Bundle(schema, dict(earlier))).canonical}")
-        earlier[name] = schema
-    return hashlib.sha256(ascii(sorted(texts)).encode()).hexdigest()[:32]
 
 
 class _Schemas:
@@ -274,7 +264,7 @@ class RecordDecoder(_Schemas):
             self._decoder.decode(data)  # a number can start like a schema id
             if (number := serde.schema_id(data)) not in self._fingerprints:
                 bundle = state.bundle(state.schema(number))
-                self._fingerprints[number] = fingerprint(bundle, self._visit.console.parser)
+                self._fingerprints[number] = self._visit.console.parser.fingerprint(bundle)
             return self._fingerprints[number]
         return ""
 
