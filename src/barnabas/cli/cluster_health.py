@@ -38,7 +38,7 @@ _INTERVAL_S: Final = 1.0
     is_flag=False,
     flag_value=600,
     default=0,
-    metavar="[SECONDS]",
+    metavar="SECONDS",
     help="Ask again until the exit code would be 0, for 600 seconds unless you give a time.",
 )
 @bootstrap_option
