@@ -200,6 +200,23 @@ def test_an_edited_value_gets_its_own_schema_and_the_key_keeps_its_bytes(here, k
     assert all(b"edited" in value for _, value in after)
 
 
+def test_a_number_may_be_respelled_or_edited_but_not_rounded(here):
+    schema_id = here.client.register("numbers-value", Schema(type=JSON, text='{"type": "object"}'))
+    stored = schema_id.to_bytes(5) + b'{"id": 1234567890123456789, "a": 1.50, "b": 0.00001, "c": 100}'
+    here.kafka.produce("numbers", stored)
+    dump, load = here.dump("numbers", "option"), "produce numbers --input json"
+    here.run(load, "none", dump.replace("1.50", "1.5").replace("0.00001", "1e-05").replace("100}", "1E+2}"))
+    rounded = dump.replace("1234567890123456789", "1234567890123456800", 1)
+    for text in (rounded, rounded.replace("1.50", "2")):
+        assert "rounded to 1234567890123456800" in here.run(load, "variable", text, code=1).stderr
+    here.run(load, "variable", dump.replace("1234567890123456789", "1234567890123456790", 1))
+    values = [value for _, value in here.pairs("numbers")]
+    assert (values[:2], [json.loads(one[5:])["id"] for one in values[2:]]) == (
+        [stored] * 2,
+        [1234567890123456790],
+    )
+
+
 @pytest.mark.parametrize("kind", FORMATS)
 def test_a_named_subject_converts_only_the_records_of_other_versions(here, kind):
     topic, ids = here.fill(kind)
