@@ -200,6 +200,20 @@ def test_an_edited_value_gets_its_own_schema_and_the_key_keeps_its_bytes(here, k
     assert all(b"edited" in value for _, value in after)
 
 
+@pytest.mark.parametrize("kind", FORMATS)
+def test_an_undecoded_line_is_never_encoded_again_whichever_fields_it_has_lost(here, there, kind):
+    topic, _ = here.fill(kind, notes=("tea",))
+    dump, load, before = here.dump(topic, "variable"), f"produce {topic} --input json", here.pairs(topic)
+    bare = edited(dump, lambda line: [line.pop(name) for name in line.keys() - PARTS])
+    for text in (dump, bare):
+        refused = here.run(f"{load} --value-subject {topic}-value", "variable", text, code=1)
+        assert "its value is not decoded" in refused.stderr
+    here.run(load, "variable", bare)
+    assert here.pairs(topic) == before * 2
+    refused = there.run(load, "variable", edited(dump, lambda line: line.pop("offset")), code=1)
+    assert f"register it under {topic}-key" in refused.stderr
+
+
 def test_a_number_may_be_respelled_or_edited_but_not_rounded(here):
     schema_id = here.client.register("numbers-value", Schema(type=JSON, text='{"type": "object"}'))
     stored = schema_id.to_bytes(5) + b'{"id": 1234567890123456789, "a": 1.50, "b": 0.00001, "c": 100}'

@@ -2,7 +2,9 @@
 
 import functools
 import json
+import re
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -11,7 +13,7 @@ import click
 from barnabas.base.text import NotTextError, decode_text
 from barnabas.cli.output import warn_once
 from barnabas.cli.record_origin import Origin
-from barnabas.cli.record_text import InputError, InputRecord
+from barnabas.cli.record_text import InputError, InputRecord, bytes_from_json
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
     is_registry_implied,
@@ -24,6 +26,9 @@ from barnabas.client.key_formats import KEY_FORMATS
 
 if TYPE_CHECKING:
     from barnabas.operations.registry.formats.protobuf_files import LocalMessage
+
+_SPELLED_BYTES = re.compile(rb'"\\u0000|\{\s*"base64"')
+"""How `consume` starts an undecoded key or value that may have a schema id."""
 
 
 class _Encode(Protocol):
@@ -187,6 +192,13 @@ class _Registry:
     ) -> bytes:
         if part not in self._converted and self._serde.schema_id(data):  # no JSON starts with a zero byte
             return self._whole(part, data)
+        if (origin is None or not origin.is_decoded) and (stored := self._undecoded(data, origin)):
+            if part not in self._converted:
+                return stored
+            raise InputError(
+                f"its {part} is not decoded, so it cannot be converted; give `consume` the option "
+                "--schema-registry URL"
+            )
         encoded = encode(decode_text(data), **({"message": message} if message else {}))
         if origin is None or origin.stored is None or origin.is_edited or not origin.is_decoded:
             return encoded
@@ -195,6 +207,16 @@ class _Registry:
         if is_own and self._decoder.message_name(encoded) == message:
             return self._with_id(part, origin.stored, schema_id)
         return encoded
+
+    def _undecoded(self, data: bytes, origin: Origin | None) -> bytes | None:
+        """Return the bytes that some JSON spells, if they are encoded already, with a schema id."""
+        if _SPELLED_BYTES.match(data):
+            with suppress(ValueError, RecursionError):
+                if self._serde.schema_id(stored := bytes_from_json(json.loads(data)) or b""):
+                    if origin is None:  # only its schema can show that it comes from `consume`
+                        self._decoder.decode(stored)
+                    return stored
+        return None
 
     def _whole(self, part: str, data: bytes) -> bytes:
         """Return a line that is encoded already, unless it is only a piece of a record."""

@@ -241,11 +241,12 @@ def _origin(document: dict[str, Any], name: str, texts: _FieldTexts) -> Origin |
     schema_id, stored, is_edited = _integer(document, f"{name}_schema_id"), None, False
     is_decoded = schema_id is not None or document.get(f"{name}_stored") is not None
     has_error = f"{name}_error" in document
+    is_consumed = has_error or "offset" in document or f"{name}_schema_fingerprint" in document
     if name not in document:
         return None
     if is_decoded:
         stored, is_edited = read_stored_note(name, texts.of(name), document)
-    elif (has_error or "offset" in document) and (_is_bytes(document[name]) or f"{name}_format" in document):
+    elif is_consumed and (_is_bytes(document[name]) or f"{name}_format" in document):
         stored = _content(document, name, texts, ())
     else:
         return None
