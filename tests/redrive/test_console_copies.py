@@ -133,3 +133,11 @@ def test_a_download_loads_with_its_bytes_and_its_own_schemas(kafka, elsewhere, t
         tuple(new_ids[version].to_bytes(5) + data[5:] for data in pair)
         for version, pair in zip(ids, pairs, strict=True)
     ]
+
+
+def test_a_download_identifies_the_schema_of_a_windowed_key(kafka, topic):
+    origin = topic()
+    _, [(key, _), *_] = fill(kafka, origin, KINDS[0], random.Random(0))
+    write(kafka, origin, [(key + (1_700_000_000_000).to_bytes(8), None, [])])
+    lines = Visitor(kafka.console_url)(url("/records", topic=origin, download=1))[1].splitlines()
+    assert json.loads(lines[-1])["key_schema_fingerprint"] == json.loads(lines[0])["key_schema_fingerprint"]

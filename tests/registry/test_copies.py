@@ -259,6 +259,17 @@ def test_beside_another_registry_a_record_gets_its_own_schema_or_an_error(here, 
     ]
 
 
+@pytest.mark.parametrize("reading", ["option", "variable"])
+@pytest.mark.parametrize("times", [1, 2], ids=["time", "session"])
+def test_a_windowed_key_gets_its_own_schema_although_no_option_names_the_window(here, there, reading, times):
+    topic = f"t{next(_NUMBERS)}"
+    old_id, new_id = (site.register(topic, AVRO, topic, [1])[1] for site in (here, there))
+    rest = b"\2\2a" + (1_700_000_000_000).to_bytes(8) * times
+    here.kafka.produce(topic, None, key=old_id.to_bytes(5) + rest)
+    there.run(f"produce {topic} --input json --repartition", "variable", here.dump(topic, reading))
+    assert there.pairs(topic) == [(new_id.to_bytes(5) + rest, None)]
+
+
 @pytest.mark.parametrize("kind", FORMATS)
 def test_a_dump_without_bytes_and_fingerprints_loads_only_where_its_ids_belong(here, there, kind):
     topic, _ = here.fill(kind)

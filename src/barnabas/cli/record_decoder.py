@@ -13,7 +13,7 @@ from barnabas.cli.output import print_warning, warn_once
 from barnabas.cli.record_origin import stored_note
 from barnabas.cli.schema_options import MapEntries, local_messages, number_formats, registry_client
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.key_formats import KEY_FORMATS, Decodes, KeyFormat, WindowFormat
+from barnabas.client.key_formats import KEY_FORMATS, Decodes, KeyFormat, WindowFormat, inner_keys
 from barnabas.client.number_formats import NumberFormat, as_json
 from barnabas.client.record_json import record_document
 from barnabas.protocol.record_walk import may_start_with_zero
@@ -175,19 +175,30 @@ class PartDecoder:
         return record, decoded, notes
 
     def _add_fingerprints(self, record: ConsumedRecord, notes: dict[str, Any]) -> None:
-        assert self._identifier is not None
         for name, data in (("key", record.key), ("value", record.value)):
-            if not data or name in self.formats or f"{name}_error" in notes:
+            if not data or name in self.formats or not (schema_id := self._schema_id(data)):
                 continue
-            if schema_id := self._schema_id(data):
-                try:
-                    if f"{name}_schema_id" not in notes:
-                        self._identifier.decode(data)  # a number can start like a schema id
+            try:
+                if f"{name}_schema_id" in notes or self._fits_its_schema(name, data, notes):
                     notes[f"{name}_schema_fingerprint"] = self._client.fingerprint(schema_id)
-                except (self._errors.LookupFailedError, self._errors.RegistryError) as error:
-                    self._warn(f"some lines lack a schema fingerprint, and fit only this registry: {error}")
-                except self._errors.DataError:
-                    continue
+            except (self._errors.LookupFailedError, self._errors.RegistryError) as error:
+                self._warn(f"some lines lack a schema fingerprint, and fit only this registry: {error}")
+
+    def _fits_its_schema(self, name: str, data: bytes, notes: Mapping[str, Any]) -> bool:
+        """A number can start like a schema id, and a key can have a window that no option has named."""
+        assert self._identifier is not None
+        forms = [] if f"{name}_error" in notes else [data]
+        if name == "key":
+            forms += filter(self._schema_id, inner_keys(data))
+        for form in forms:
+            try:
+                self._identifier.decode(form)
+            except self._errors.LookupFailedError:
+                raise
+            except self._errors.DataError:
+                continue
+            return True
+        return False
 
     def _render(self, template: Callable[[ConsumedRecord], bytes] | None, record: ConsumedRecord) -> bytes:
         record, decoded, notes = self._decoded(record, is_json=template is None)

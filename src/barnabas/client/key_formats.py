@@ -214,6 +214,15 @@ def _unwindowed_guesses(part: str, data: bytes) -> list[Guess]:
     return [special.get(name) or Guess(name, "look like numbers") for name in names]
 
 
+def inner_keys(key: bytes) -> list[bytes]:
+    """Return what is left of a key without each window that it may end in."""
+    found = []
+    for window in (_TIME_WINDOW, _SESSION_WINDOW):
+        with suppress(ValueError):
+            found.append(window.split(key)[0])
+    return found
+
+
 def _likely_window(key: bytes) -> WindowFormat | None:
     for window in (_SESSION_WINDOW, _TIME_WINDOW):
         with suppress(ValueError):

@@ -287,7 +287,7 @@ def _json_line(record: ConsumedRecord, decoder: RecordDecoder) -> bytes:
     """The fingerprints let `produce` find the record's schemas in a registry that has other ids."""
     document = record_document(record)
     for part in ("key", "value"):
-        if found := decoder.schema_fingerprint(getattr(record, part)):
+        if found := decoder.schema_fingerprint(part, getattr(record, part)):
             document[f"{part}_schema_fingerprint"] = found
     return json.dumps(document, ensure_ascii=False).encode() + b"\n"
 

@@ -9,7 +9,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from barnabas.client.errors import ClientError
-from barnabas.client.key_formats import KEY_FORMATS, Guess, KeyFormat, likely_formats
+from barnabas.client.key_formats import KEY_FORMATS, Guess, KeyFormat, inner_keys, likely_formats
 from barnabas.client.number_formats import NUMBER_FORMATS
 from barnabas.operations.registry import editing, serde
 from barnabas.operations.registry.difference import difference, shown_text
@@ -256,9 +256,15 @@ class RecordDecoder(_Schemas):
             return editing.with_message(data, self._message(name))
         return editing.as_plain(data)
 
-    def schema_fingerprint(self, data: bytes | None) -> str:
-        """Return the fingerprint of the schema that decodes a key or value, or ""."""
-        if data is None or not self._has_schema(data) or isinstance(state := self._registry, str):
+    def schema_fingerprint(self, name: str, data: bytes | None) -> str:
+        """Return the fingerprint of the schema that decodes a "key" or "value" without any window, or ""."""
+        if data is None or not serde.schema_id(data):
+            return ""
+        forms = [data, *inner_keys(data)] if name == "key" else [data]
+        return next(filter(None, map(self._fingerprint, forms)), "")
+
+    def _fingerprint(self, data: bytes) -> str:
+        if not self._has_schema(data) or isinstance(state := self._registry, str):
             return ""
         with suppress(DataError, RegistryError):
             self._decoder.decode(data)  # a number can start like a schema id
