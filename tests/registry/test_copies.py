@@ -180,6 +180,17 @@ def test_a_terminal_gets_decoded_records_without_the_option(here, monkeypatch, r
     assert json.loads(shown)["note"] == "tea"
 
 
+def test_without_the_extra_a_files_registry_stops_only_what_depends_on_it(here, monkeypatch):
+    topic, _ = here.fill(AVRO, notes=("tea",))
+    monkeypatch.setattr("barnabas.operations.registry.formats.missing_packages", lambda: "the extra")
+    consume = f"consume {topic} --from-beginning --exit-at-end -o json"
+    done = here.run(consume, "file")
+    assert (done.stdout, "not decoded" in done.stderr) == (here.dump(topic, "none"), True)
+    for line in (f"{consume} --contains tea", f"produce {topic}"):
+        assert "add --schema-registry ''" in here.run(line, "file", "{}", code=1).stderr
+    assert "--schema-registry needs the extra" in here.run(consume, "option", code=1).stderr
+
+
 def test_a_value_that_a_line_break_would_cut_is_named_and_refused(here):
     topic, _ = here.fill(AVRO, notes=("12345",))
     piped = here.run(f"consume {topic} --from-beginning --exit-at-end", "variable")

@@ -261,7 +261,8 @@ def command(
     """
     wanted = RecordFilter(keys=keys, value_texts=value_texts, headers=headers)
     _check_combinations(click.get_current_context().params, wanted)
-    as_text, decoder = _template(output, template, null), chosen_decoder(timeout, **decoding)
+    as_text = _template(output, template, null)
+    decoder = chosen_decoder(timeout, is_searching=bool(wanted.searched_parts), **decoding)
     render = _renderer(as_text, template, decoder, quiet=quiet)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())

@@ -11,7 +11,13 @@ import click
 
 from barnabas.cli.output import print_warning, warn_once
 from barnabas.cli.record_origin import stored_note
-from barnabas.cli.schema_options import MapEntries, local_messages, number_formats, registry_client
+from barnabas.cli.schema_options import (
+    MapEntries,
+    local_messages,
+    number_formats,
+    optional_registry,
+    registry_client,
+)
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.key_formats import KEY_FORMATS, Decodes, KeyFormat, WindowFormat, inner_keys
 from barnabas.client.number_formats import NumberFormat, as_json
@@ -218,6 +224,7 @@ class PartDecoder:
 def chosen_decoder(
     timeout_s: float,
     *,
+    is_searching: bool = False,
     schema_registry: str | None = None,
     map_entries: MapEntries = None,
     protos: tuple[Path, ...] = (),
@@ -226,9 +233,15 @@ def chosen_decoder(
     key_format: str | None = None,
     value_format: str | None = None,
 ) -> PartDecoder | None:
-    """Return the decoder that `decoding_options` choose, or None if they choose nothing."""
+    """Return the decoder that `decoding_options` choose, or None if they choose nothing.
+
+    Args:
+        is_searching: keys or values are searched, so a registry must not be left out.
+    """
     if map_entries is not None and schema_registry is None:
         raise click.UsageError("--map-entries needs --schema-registry")
+    if not is_searching:
+        schema_registry = optional_registry(schema_registry)
     messages = local_messages(protos, key_message, value_message)
     formats = number_formats(key_format, value_format)
     if both := sorted(messages.keys() & formats.keys()):

@@ -129,8 +129,25 @@ def registry_client(url: str, timeout_s: float) -> RegistryClient:
     """Return a client that can parse schemas, which needs the `registry` extra."""
     from barnabas.cli.registry_connection import connect_registry
 
+    if is_registry_implied() and (problem := _implied_registry_problem()):
+        raise CommandFailed(f"{problem}. To do without the registry, add --schema-registry ''")
     _require_packages("--schema-registry")
     return connect_registry(url, timeout_s)
+
+
+def optional_registry(url: str | None) -> str | None:
+    """Return `url`, or warn and return None if no option asks for that registry and it cannot be used."""
+    if url is not None and is_registry_implied() and (problem := _implied_registry_problem()):
+        print_warning(f"records are not decoded, because {problem}")
+        return None
+    return url
+
+
+def _implied_registry_problem() -> str:
+    from barnabas.operations.registry.formats import missing_packages
+
+    missing = missing_packages()
+    return missing and f"the schema registry of {REGISTRY_VARIABLE} or --command-config needs {missing}"
 
 
 def decoding_options(command: Callable[..., None]) -> Callable[..., None]:
