@@ -270,6 +270,24 @@ def test_beside_another_registry_a_record_gets_its_own_schema_or_an_error(here, 
     ]
 
 
+def test_a_topic_with_a_subject_for_each_record_type_is_copied(here, there):
+    def values(site):
+        ids = [
+            site.client.register(f"mixed-shop.{name}", schema(AVRO, name, 1)) for name in ("Sale", "Refund")
+        ]
+        return [(None, one.to_bytes(5) + b"\2\2a") for one in ids]
+
+    for _, value in (old := values(here)):
+        here.kafka.produce("mixed", value)
+    new, dump = values(there), here.dump("mixed", "option")
+    there.run("produce mixed --input json", "variable", dump)
+    released = edited(
+        dump, lambda line: [line.pop(f"value_{one}") for one in ("stored", "schema_fingerprint")]
+    )
+    here.run("produce mixed --input json", "variable", released)
+    assert (there.pairs("mixed"), here.pairs("mixed")) == (new, old * 2)
+
+
 @pytest.mark.parametrize("reading", ["option", "variable"])
 @pytest.mark.parametrize("times", [1, 2], ids=["time", "session"])
 def test_a_windowed_key_gets_its_own_schema_although_no_option_names_the_window(here, there, reading, times):

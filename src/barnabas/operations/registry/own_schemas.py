@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from functools import cache
+from itertools import chain
 
 from barnabas.operations.registry.client import RegistryClient
 from barnabas.operations.registry.errors import Code, InvalidSchemaError, RegistryError
@@ -40,6 +41,20 @@ class OwnSchemas:
             return False
 
     def _ids(self, subjects: tuple[str, ...]) -> Iterator[int]:
-        for subject in subjects:
+        for subject in chain(subjects, self._by_record_name(subjects)):
             for number in reversed(self._subjects.numbers_if_any(subject, with_deleted=True)):
                 yield self._subjects.version(subject, f"{number}?deleted=true").id
+
+    def _by_record_name(self, subjects: tuple[str, ...]) -> Iterator[str]:
+        """Yield the subjects TOPIC-RECORD of the same topics, which a topic with several types has."""
+        try:
+            names = self._subjects.names()
+        except RegistryError as error:
+            if error.status not in (401, 403):
+                raise
+            return
+        topics = {subject.rpartition("-")[0] for subject in subjects}
+        for name in names:
+            topic, _, record = name.rpartition("-")
+            if topic in topics and record not in ("key", "value"):
+                yield name
