@@ -321,6 +321,14 @@ def test_a_dump_without_bytes_and_fingerprints_loads_only_where_its_ids_belong(h
     assert len(there.pairs(topic)) == 10
 
 
+def test_a_dump_without_fingerprints_loads_with_trusted_ids_if_subjects_are_named_after_records(here):
+    ids = [here.client.register(name, schema(AVRO, name, 1)) for name in ("Paid", "Refunded")]
+    dump = "".join(f'{{"value": {{"id": 1, "note": ""}}, "value_schema_id": {number}}}\n' for number in ids)
+    assert "--trust-schema-ids" in here.run("produce events --input json", "variable", dump, code=1).stderr
+    here.run("produce events --input json --trust-schema-ids", "variable", dump)
+    assert here.pairs("events") == [(None, number.to_bytes(5) + b"\2\0") for number in ids]
+
+
 def test_a_record_that_a_proto_file_decoded_keeps_its_bytes_and_its_schema_id(here):
     topic, _ = here.fill(PROTOBUF)
     (proto := here.folder / "own.proto").write_text(schema(PROTOBUF, topic, 2).text)

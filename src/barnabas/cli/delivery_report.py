@@ -6,7 +6,9 @@ from itertools import groupby
 from barnabas.client.producer import PendingBatch
 
 
-def delivery_report(unacknowledged: Sequence[PendingBatch], last_number: int, unit: str) -> Iterator[str]:
+def delivery_report(
+    unacknowledged: Sequence[PendingBatch], last_number: int, unit: str, *, has_acks: bool = True
+) -> Iterator[str]:
     """Yield sentences that together give the outcome of every line.
 
     Batches of several partitions are in flight at once, so later lines can be stored although one is not.
@@ -15,12 +17,14 @@ def delivery_report(unacknowledged: Sequence[PendingBatch], last_number: int, un
         unacknowledged: the batches that are left, tagged with the numbers of their lines.
         last_number: the last line that was given to the producer.
         unit: "line" or "record".
+        has_acks: False with `--acks 0`, where no line is known to be stored.
     """
     left = {tag: batch.may_be_stored for batch in unacknowledged for tag in batch.tags}
+    outcome = "were stored" if has_acks else "were sent, but not acknowledged"
     read = range(min(left, default=last_number + 1), last_number + 1)
     stored = [(1, read.start - 1)] if read.start > 1 else []
     stored += _runs(number for number in read if number not in left)
-    yield f"{unit}s that were stored: {_text(stored) or 'none'}"
+    yield f"{unit}s that {outcome}: {_text(stored) or 'none'}"
     if unknown := _runs(number for number in read if left.get(number)):
         yield f"{unit}s that may have been stored: {_text(unknown)}"
     yield f"no other {unit} was stored"

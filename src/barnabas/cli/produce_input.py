@@ -118,7 +118,9 @@ class RecordInput:
             if tags := producer.refused_tags:
                 batch = "the batch that starts with " if len(tags) > 1 else ""
                 print_notice(f"the broker refused {batch}{unit} {tags[0]}")
-            for text in delivery_report(producer.abandon(), self._last_number, unit):
+            for text in delivery_report(
+                producer.abandon(), self._last_number, unit, has_acks=producer.acks != 0
+            ):
                 print_notice(text)
             raise
 

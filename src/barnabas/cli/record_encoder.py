@@ -243,7 +243,8 @@ class _Registry:
             return _unedited(part, origin)
         subjects = tuple(dict.fromkeys(f"{topic}-{part}" for topic in (self._topic, origin.topic) if topic))
         try:
-            schema_id = self._own.find(old_id, origin.fingerprint, subjects)
+            is_trusted = origin.fingerprint is None and self._options["trust_schema_ids"]
+            schema_id = old_id if is_trusted else self._own.find(old_id, origin.fingerprint, subjects)
             if schema_id is None:
                 raise InputError(_not_found(part, origin, old_id, subjects))
             if origin.stored is not None and not origin.is_edited:
@@ -270,7 +271,7 @@ def _not_found(part: str, origin: Origin, schema_id: int, subjects: tuple[str, .
     if origin.fingerprint is None:
         return (
             f"cannot encode the {part}: schema {schema_id} is no version of {names}, so the line may be from "
-            f"another registry; name its subject with --{part}-subject"
+            f"another registry; if it is not, add --trust-schema-ids, or else name its --{part}-subject"
         )
     return (
         f"cannot store the {part}: in this registry, its schema is neither schema {schema_id} nor a version "

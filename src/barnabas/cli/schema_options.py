@@ -169,6 +169,12 @@ def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="NAME",
             help=f"Encode {part}s with this subject's latest schema.  [default: {default}]",
         )(command)
+    command = click.option(
+        "--trust-schema-ids",
+        is_flag=True,
+        default=None,
+        help="JSON lines with a schema id but no schema fingerprint come from this registry.",
+    )(command)
     return format_options(registry_options(_proto_option(command)))
 
 

@@ -202,7 +202,7 @@ class Producer:
     ) -> None:
         self._cluster = cluster
         self._topic = topic.name
-        self._acks = acks
+        self.acks = acks
         self._on_delivered = on_delivered
         producer = identity or _NO_PRODUCER
         if identity is None and (idempotent or (idempotent is None and acks == -1)):
@@ -326,7 +326,7 @@ class Producer:
         except ClientError:
             self.accumulator.put_back(batches)
             raise
-        if self._acks == 0:
+        if self.acks == 0:
             for batch in batches:
                 self._delivered(batch, -1)
         else:
@@ -346,7 +346,7 @@ class Producer:
             data.name = self._topic
         return messages.ProduceRequest(
             transactional_id=None,
-            acks=self._acks,
+            acks=self.acks,
             timeout_ms=int(self._cluster.timeout_s * 1000),
             topic_data=[data],
         )

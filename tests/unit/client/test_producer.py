@@ -241,3 +241,10 @@ def test_after_a_lost_connection_the_records_in_flight_may_be_stored() -> None:
         "lines that may have been stored: 1",
         "no other line was stored",
     ]
+
+
+def test_without_acknowledgments_no_line_is_reported_as_stored() -> None:
+    assert (
+        next(delivery_report([], 3, "line", has_acks=False))
+        == "lines that were sent, but not acknowledged: 1-3"
+    )
