@@ -30,6 +30,7 @@ _TESTS_OF_PACKAGE = {
     "quotas": ("security/test_quotas.py",),
     "security": ("kerberos/*.py",),
     "system": ("testing/test_extras.py",),
+    "upkeep": ("cluster/test_upkeep*.py", "unit/test_cluster_plans.py"),
 }
 """A package's tests outside the folders of its name in tests/ and tests/unit/."""
 
