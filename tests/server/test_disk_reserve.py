@@ -172,7 +172,7 @@ def test_a_lower_retention_frees_a_disk_without_inodes(disk):
         assert wire.produce_values("t", [b"v"]) == FULL
         assert wire.end_offset("t") == stored
         assert len(list(disk.glob("data/t-0/*.log"))) >= stored
-        alter(broker.port, "t", retention_ms="3600000")
+        alter(broker.port, "t", retention_ms="1")
         wait_until_served(wire, "t")
         wait_until(lambda: os.statvfs(disk).f_favail > 400, "the inodes", SOON_S)
         assert wire.end_offset("t") == stored + 1
