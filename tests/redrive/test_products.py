@@ -94,8 +94,8 @@ def test_a_spring_boot_service_with_two_groups_gets_each_record_back_once_and_wh
         assert run(kafka, f"{line} --value", fixed.decode()).exit_code == 0
         page = Visitor(kafka.console_url)(f"/record?topic=orders-dlt&partition=2&offset={offset}")[1]
         assert all(text in page for text in ("orders-2 at 1", "Sent to orders", "Caused by", "/group?group="))
-        # The other group's letter stands for the broken record, which nobody has sent.
-        assert redrive(kafka, "orders-dlt --dry-run")["sent"] == {"orders": 1}
+        # The other group's letter is the twin of the corrected one, so the broken record is not sent.
+        assert redrive(kafka, "orders-dlt --dry-run")["sent"] == {}
         assert contents(kafka.records("orders")[2:]) == [(2, b"1", tea, OWN), (2, b"2", fixed, [])]
 
         with running([*command, "--repaired=true"], kafka, tmp_path / "repaired"):
