@@ -6,9 +6,6 @@
 #include <sys/uio.h>
 #include <unistd.h>
 #endif
-#ifdef __linux__
-#include <sys/syscall.h>
-#endif
 
 /* macOS has it since version 11, and its compilers name the oldest version that a build must run on. */
 #if defined(__APPLE__) ? __ENVIRONMENT_MAC_OS_X_VERSION_MIN_REQUIRED__ >= 110000 : !defined(_WIN32)
@@ -138,8 +135,7 @@ bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) 
     int fd = (int)INT(descriptor, fd);
     if (IS_TRUE(file, _can_refuse)) {
 #ifdef __linux__
-        struct iovec part = {into, size};
-        count = syscall(SYS_preadv2, (long)fd, &part, 1L, (long)position, (long)(position >> 32), READ_NOWAIT);
+        count = read_resident(fd, into, size, position);
 #endif
     } else {
         Py_BEGIN_ALLOW_THREADS

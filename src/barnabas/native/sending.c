@@ -8,7 +8,6 @@
 #include <sys/sendfile.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
-#include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -26,8 +25,7 @@ typedef struct {
 
 static bool can_read(int fd, long long position) {
     char byte;
-    struct iovec into = {&byte, 1};
-    long count = syscall(SYS_preadv2, (long)fd, &into, 1L, (long)position, (long)(position >> 32), READ_NOWAIT);
+    long count = read_resident(fd, &byte, 1, position);
     return count == 1 || (count < 0 && errno != EAGAIN);
 }
 

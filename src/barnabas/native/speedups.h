@@ -63,8 +63,8 @@ static inline bool append_new(PyObject *list, PyObject *item) {
     return ok;
 }
 
-/* Not every C library declares RWF_NOWAIT. */
-enum { READ_NOWAIT = 8 };
+/* Like pread, but fails with EAGAIN if it needed the disk. Linux only. */
+long read_resident(int fd, void *into, size_t size, long long position);
 
 /* The range of timestamp deltas, and the first record without a key or with a wrong offset delta, or -1. */
 typedef struct {

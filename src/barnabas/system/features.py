@@ -17,6 +17,7 @@ from barnabas.system.descriptors import retrying
 
 if sys.platform != "win32":
     import fcntl
+    import resource
 
 REFUSED: Final = frozenset(
     (errno.ENOSYS, errno.EPERM, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOTTY, errno.ENOTSOCK)
@@ -63,12 +64,24 @@ def _use_proc(make: Callable[[], int]) -> None:
         os.close(fd)
 
 
+def _read_nowait(fd: int, buffer: bytearray | memoryview, position: int) -> int:
+    """Read from the page cache alone, or raise BlockingIOError.
+
+    RWF_NOWAIT is not enough: a miss starts the disk read, and the call succeeds if that ends before the
+    kernel looks again. That is the usual case on a fast virtual disk. The thread's count of blocks shows it.
+    """
+    before = resource.getrusage(resource.RUSAGE_THREAD).ru_inblock
+    count = os.preadv(fd, [buffer], position, RWF_NOWAIT)
+    if count and resource.getrusage(resource.RUSAGE_THREAD).ru_inblock != before:
+        raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+    return count
+
+
 def _find_nowait() -> tuple[int, Callable[[int, bytearray | memoryview, int], int]]:
-    """Return RWF_NOWAIT and a read with that flag. conda-forge's Python, which bundles use, has neither."""
-    flag = getattr(os, "RWF_NOWAIT", 0) if HAS_VECTORED_IO else 0
-    if not flag and HAS_VECTORED_IO and IS_LINUX and extension is not None:
-        return 8, extension.read_nowait
-    return flag, lambda fd, buffer, position: os.preadv(fd, [buffer], position, flag)
+    """Return RWF_NOWAIT and a read with that flag. conda-forge's Python, which bundles use, lacks the flag."""
+    if not (HAS_VECTORED_IO and IS_LINUX):
+        return 0, _read_nowait
+    return (getattr(os, "RWF_NOWAIT", 0), _read_nowait) if extension is None else (8, extension.read_nowait)
 
 
 def _load_libc() -> Any:

@@ -2,19 +2,19 @@
 
 import errno
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from barnabas import native
-from barnabas.system import features, page_cache
+from barnabas.system import disk, features, page_cache
 from barnabas.system.disk import OsDisk, OsFile
 from barnabas.system.page_cache import STRETCH_BYTES, PageCache
 
 SIZE = 4 * STRETCH_BYTES
 
-needs_nowait = pytest.mark.skipif(not hasattr(os, "RWF_NOWAIT"), reason="this Python has no RWF_NOWAIT")
+needs_nowait = pytest.mark.skipif(not features.RWF_NOWAIT, reason="this platform has no RWF_NOWAIT")
 
 
 @pytest.fixture
@@ -40,17 +40,29 @@ def test_f44_loading_into_the_page_cache_stops_at_the_end_of_the_file(file: OsFi
     assert file.bring_in(2 * SIZE, 100) == 0
 
 
-def refuse(code: int, calls: list[int]) -> Callable[..., int]:
-    def preadv(_fd: int, _buffers: Sequence[bytearray], position: int, flags: int = 0) -> int:
+def replace_reads(monkeypatch: pytest.MonkeyPatch, read: Callable[..., int]) -> list[int]:
+    """Return the list to which each non-blocking read adds its position."""
+    calls: list[int] = []
+
+    def counted(fd: int, buffer: bytearray, position: int) -> int:
         calls.append(position)
+        return read(fd, buffer, position)
+
+    monkeypatch.setattr(features, "read_nowait", counted)
+    monkeypatch.setattr(disk, "read_nowait", counted)
+    return calls
+
+
+def refuse(code: int) -> Callable[..., int]:
+    def read(*_: object) -> int:
         raise OSError(code, os.strerror(code))
 
-    return preadv
+    return read
 
 
 @needs_nowait
 def test_f44_eagain_means_not_cached(file: OsFile, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "preadv", refuse(errno.EAGAIN, []))
+    replace_reads(monkeypatch, refuse(errno.EAGAIN))
     assert not file.is_cached(0, SIZE)
     assert file.try_read_at(0, 100) is None
 
@@ -59,16 +71,40 @@ def test_f44_eagain_means_not_cached(file: OsFile, monkeypatch: pytest.MonkeyPat
 def test_f44_a_file_system_without_rwf_nowait_counts_as_cached(
     file: OsFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    content = file.read_at(0, 100)
-    calls: list[int] = []
-    with monkeypatch.context() as patched:
-        patched.setattr(os, "preadv", refuse(errno.EOPNOTSUPP, calls))
-        assert file.is_cached(0, SIZE)
-        calls.clear()
-        with pytest.raises(OSError, match="not supported"):
-            file.try_read_at(0, 100)  # one probe, then a plain read, which this double also refuses
-        assert len(calls) == 2
-    assert file.try_read_at(0, 100) == content
+    calls = replace_reads(monkeypatch, refuse(errno.EOPNOTSUPP))
+    assert file.is_cached(0, SIZE)
+    calls.clear()
+    assert file.try_read_at(0, 100) == file.try_read_at(0, 100) == file.read_at(0, 100)
+    assert calls == [0], "asked once"
+
+
+@needs_nowait
+def test_f48_a_read_of_an_evicted_page_is_a_miss_however_fast_the_disk_is(tmp_path: Path) -> None:
+    small = OsDisk().open(str(tmp_path / "small"), create=True)
+    small.write_at(0, [b"record"])
+    small.sync()
+    for _ in range(200):
+        os.posix_fadvise(small.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        if small.is_cached(0, 6):
+            pytest.skip("this file system has no page cache that can be emptied")
+        assert small.try_read_at(0, 6) is None
+        assert small.read_at(0, 6) == small.try_read_at(0, 6) == b"record"
+    small.close()
+
+
+@pytest.mark.skipif(not features.IS_LINUX, reason="counts the blocks that a thread reads")
+def test_f48_without_the_extension_a_read_that_loads_a_block_is_a_miss_too(tmp_path, monkeypatch) -> None:
+    preadv = os.preadv
+    monkeypatch.setattr(os, "preadv", lambda fd, buffers, position, _flag: preadv(fd, buffers, position))
+    with (tmp_path / "small").open("w+b", buffering=0) as small:
+        small.write(b"record")
+        os.fsync(small.fileno())
+        os.posix_fadvise(small.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        if PageCache().holds(small.fileno(), 0, 6):
+            pytest.skip("this file system has no page cache that can be emptied")
+        with pytest.raises(BlockingIOError):
+            features._read_nowait(small.fileno(), bytearray(6), 0)
+        assert features._read_nowait(small.fileno(), bytearray(6), 0) == 6
 
 
 @needs_nowait
@@ -78,14 +114,7 @@ def test_f44_without_cachestat_residency_is_probed_at_fixed_intervals_and_at_the
     cache = PageCache()
     assert cache.holds(file.fileno(), 0, SIZE)
     cache._call = lambda *_: -1  # a kernel or sandbox without this system call
-    calls: list[int] = []
-    plain = os.preadv
-
-    def counted(fd: int, buffers: Sequence[bytearray], position: int, flags: int = 0) -> int:
-        calls.append(position)
-        return plain(fd, buffers, position, flags)
-
-    monkeypatch.setattr(os, "preadv", counted)
+    calls = replace_reads(monkeypatch, features.read_nowait)
     assert cache.holds(file.fileno(), 0, SIZE)
     assert calls == [*range(0, SIZE, STRETCH_BYTES), SIZE - 1]
     assert cache._call is None, "asked once"
