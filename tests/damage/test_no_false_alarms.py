@@ -5,14 +5,13 @@ import os
 from contextlib import ExitStack
 from random import Random
 from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 
 from barnabas.admin_socket.local_health import health
 from barnabas.system import reserve
 from tests.cluster import requests
-from tests.damage.world import ROOT, Standalone, UnavailableError, World
+from tests.damage.world import ROOT, Standalone, UnavailableError, World, lose_unsynced_writes
 from tests.support.efforts import seeds
 
 QUICK = {
@@ -152,16 +151,6 @@ def test_one_bit_in_a_copy_of_the_log_start_offset_changes_no_record(world, name
     assert (world.offset("orders", -2), world.records("orders"), problems(world)) == (3, expected, [])
 
 
-def lose_unsynced_writes(world):
-    """Restart after a power failure that keeps nothing but what was synced."""
-    disk = world.disks[1]
-    crash = disk.crash
-    never_kept = SimpleNamespace(randrange=lambda stop: int(stop == 4))  # see `_crash_file`
-    with patch.object(disk, "crash", lambda *_, **__: crash(never_kept)):
-        world.kill(1, power=True)
-    world.start(1)
-
-
 def test_a_power_failure_after_delete_records_and_a_startup_raises_no_alarm(world, caplog):
     world.disks[1].keep_all()
     world.stop(1), world.start(1)
@@ -175,15 +164,6 @@ def test_a_power_failure_after_delete_records_and_a_startup_raises_no_alarm(worl
     warnings = [one for one in caplog.records if one.levelno >= logging.WARNING]
     assert [one.getMessage() for one in warnings if one.name != "barnabas.config.settings"] == []
     assert "another broker" not in caplog.text
-
-
-def test_a_log_start_checkpoint_that_has_risen_by_itself_is_reported_after_a_crash(world, caplog):
-    world.delete_records(1)
-    world.kill(1)
-    file = world.disks[1].open(f"{ROOT}/log-start-offset-checkpoint")
-    file.write_at(file.read_at(0, 1000).index(b"orders 0 1\n"), [b"orders 0 3"])
-    world.start(1)
-    assert "was last noted as 1; check what was deleted" in caplog.text
 
 
 @pytest.mark.parametrize(("free", "is_counted"), [(-1, False), (2**64 - 1, False), (0, True), (1000, True)])

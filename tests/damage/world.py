@@ -3,7 +3,9 @@
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
 from itertools import product
+from types import SimpleNamespace
 from unittest import mock
+from unittest.mock import patch
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header, parse_records
@@ -250,3 +252,13 @@ class World(ClusterSimulator):
 
 class Standalone(StandaloneSimulator, World):
     replicas = (1,)
+
+
+def lose_unsynced_writes(world):
+    """Restart after a power failure that keeps nothing but what was synced."""
+    disk = world.disks[1]
+    crash = disk.crash
+    never_kept = SimpleNamespace(randrange=lambda stop: int(stop == 4))  # see `_crash_file`
+    with patch.object(disk, "crash", lambda *_, **__: crash(never_kept)):
+        world.kill(1, power=True)
+    world.start(1)

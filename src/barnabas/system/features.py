@@ -78,7 +78,7 @@ def _read_nowait(fd: int, buffer: bytearray | memoryview, position: int) -> int:
 
 
 def _find_nowait() -> tuple[int, Callable[[int, bytearray | memoryview, int], int]]:
-    """Return RWF_NOWAIT and a read with that flag. conda-forge's Python, which bundles use, lacks the flag."""
+    """Return RWF_NOWAIT and a read with that flag. conda-forge's Python, which bundles use, lacks it."""
     if not (HAS_VECTORED_IO and IS_LINUX):
         return 0, _read_nowait
     return (getattr(os, "RWF_NOWAIT", 0), _read_nowait) if extension is None else (8, extension.read_nowait)

@@ -129,14 +129,13 @@ class _File:
             self.synced = content
 
     def _sync_notes(self, directory: LogDirectory, starts: Mapping[TopicPartition, int]) -> None:
-        """Sync the notes of changed log start offsets: startup suspects a checkpoint that is ahead of one."""
+        """Sync the notes of changed log start offsets: startup refuses a checkpoint that is ahead of one."""
         stored: Mapping[TopicPartition, int] = {}
         with suppress(checkpoint_file.CheckpointError):
             stored = checkpoint_file.read_offsets(directory.disk, self.path)
         for key, start in starts.items():
             if stored.get(key) != start:
-                # The note of a replica in a cluster has no run, and startup does not compare it.
-                synced_note.sync_start(directory.disk, f"{directory.path}/{key}", only_with_run=True)
+                synced_note.sync_start(directory.disk, f"{directory.path}/{key}")
 
     def notify_waiters(self, written: int | None) -> None:
         """Run the callbacks that wait for sequence numbers up to `written`, or all if it is None."""

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from barnabas.base.errors import ApiError
 from barnabas.storage import batch_scan
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
+from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -77,6 +78,7 @@ class DirectoryEvidence(NamedTuple):
             tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
             has_outdated_notes=self.is_foreign and compacted,
+            is_own_checkpoint=not self.is_foreign,
         )
 
 
@@ -107,6 +109,7 @@ def with_own_evidence(
         if last_run is not None and synced_note.read_synced(disk, path, last_run):
             known_end = max(kept.end, evidence.known_end or 0) or evidence.known_end
             evidence = replace(evidence, known_end=known_end, noted_start=kept.start)
+        evidence = _without_risen_start(evidence, disk, path, names, kept.start)
     if not evidence.clean and _was_deleting(evidence, disk, path, names):
         evidence = replace(evidence, was_deleting=True)
     if segment_notes.SEGMENTS_FILE in names:
@@ -130,21 +133,41 @@ def with_own_evidence(
     return evidence
 
 
+def _without_risen_start(
+    evidence: Evidence, disk: Disk, path: str, names: Sequence[str], noted: int
+) -> Evidence:
+    """Refuse a checkpointed log start offset that would delete records, if it is ahead of both other copies.
+
+    No crash explains that, because the note is synced first. After a clean shutdown, `judge` decides.
+    A tiered log keeps its remote records until a purge is proven, and only a repair lowers its start.
+    """
+    claimed = evidence.log_start
+    if claimed <= noted or not evidence.is_own_checkpoint or evidence.clean or evidence.tiered:
+        return evidence
+    if claimed <= min(_bases(names, LOG_SUFFIX), default=claimed):
+        return evidence
+    epochs = LeaderEpochs(f"{path}/{checkpoint_file.LEADER_EPOCH_FILE}")
+    with suppress(checkpoint_file.CheckpointError):
+        epochs.load(disk)
+    start = max([noted, *(one.start_offset for one in epochs.entries[:1])])
+    return evidence if start >= claimed else replace(evidence, log_start=start, refused_start=claimed)
+
+
+def _bases(names: Sequence[str], suffix: str) -> list[int]:
+    stems = (name.removesuffix(suffix) for name in names if name.endswith(suffix))
+    return [int(stem) for stem in stems if is_offset(stem)]
+
+
 def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str]) -> bool:
     """Whether a crash's leftovers show that the broker deleted the very segment before the first one.
 
     Compaction, truncation and earlier retention leave `.deleted` files too, which explain nothing.
     """
-
-    def bases(suffix: str) -> list[int]:
-        stems = (name.removesuffix(suffix) for name in names if name.endswith(suffix))
-        return [int(stem) for stem in stems if is_offset(stem)]
-
     if evidence.expires and evidence.kept_start is None and synced_note.SYNCED_FILE in names:
         return True  # the note of the new start is torn, or a full disk had no room for it
-    first = min(bases(LOG_SUFFIX), default=0)
-    deleted = [one for one in bases(LOG_SUFFIX + DELETED_SUFFIX) if one < first]
-    if any(one in deleted and one <= evidence.deleted_to for one in bases(LOG_SUFFIX + SWAP_SUFFIX)):
+    first = min(_bases(names, LOG_SUFFIX), default=0)
+    deleted = [one for one in _bases(names, LOG_SUFFIX + DELETED_SUFFIX) if one < first]
+    if any(one in deleted and one <= evidence.deleted_to for one in _bases(names, LOG_SUFFIX + SWAP_SUFFIX)):
         return True  # compaction was replacing the first segment
     if not deleted or not evidence.expires:
         return False

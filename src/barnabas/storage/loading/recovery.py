@@ -271,8 +271,10 @@ class OpeningLog:
             if damage_marks.DAMAGED_FILE in (self._names or ()) or self._missing_start:
                 self._recall_damage(result.log)
             has_risen = start > evidence.deleted_to and (self.keeps_start or verdict.lost_from is not None)
-            has_moved = has_risen or self.has_lowered_start
-            if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
+            kept = evidence.kept_start
+            was_raised_by_other = not evidence.is_own_checkpoint and kept is not None and start > kept
+            has_moved = has_risen or was_raised_by_other or self.has_lowered_start
+            if has_moved or (evidence.clean and start > (first or 0) and start != kept):
                 result.log.note_offsets()
         if self._is_rebuilt:
             # The checkpoint must not fall back to where the scan began.

@@ -22,7 +22,9 @@ class Evidence:
         scan_from: the recovery point. After a crash, derived files are rebuilt from there.
         checkpointed: its recovery point in the directory's checkpoint.
         known_end: the offsets below it were synced; None if unknown.
-        log_start: as checkpointed.
+        log_start: as checkpointed, unless that is `refused_start`.
+        is_own_checkpoint: Barnabas wrote that checkpoint, so it had synced the log's note first.
+        refused_start: a checkpointed log start offset that the other two copies show to be corrupt.
         noted_start: the log start offset in the last run's own note, which is synced before its checkpoint.
         kept_start: the log start offset in any run's note. It has a checksum, but may be outdated.
         high_watermark: as checkpointed. Those offsets existed, but may not have been synced.
@@ -65,6 +67,8 @@ class Evidence:
     first_closed: int | None = None
     has_outdated_notes: bool = False
     compacts: bool = False
+    is_own_checkpoint: bool = False
+    refused_start: int | None = None
 
     @property
     def synced_to(self) -> int:
@@ -250,6 +254,11 @@ def judge(files: LogFiles, evidence: Evidence) -> Verdict:
         "missing": f"offsets {lost_from} to {(first or 0) - 1} are missing before the first segment",
     }
     warnings = [warning, at_start := start_case.reason.format_map(words)]
+    if evidence.refused_start is not None:
+        warnings.append(
+            f"log-start-offset-checkpoint gives the log start offset {evidence.refused_start}, which no "
+            f"other file confirms; it starts at {start}"
+        )
     if max(start, end) < evidence.high_watermark and not evidence.clean:
         warnings.append(f"offsets {end} to {evidence.high_watermark - 1} were not synced and are lost")
     return Verdict(

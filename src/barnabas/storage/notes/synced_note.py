@@ -3,6 +3,7 @@
 The synced end counts only for the run that wrote it, and the log start is one of three copies.
 """
 
+import errno
 from contextlib import closing, suppress
 from struct import Struct
 from typing import NamedTuple
@@ -37,7 +38,7 @@ def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
         file.write_at(0, [encode_synced(run, *offsets)])
 
 
-def sync_start(disk: Disk, directory: str, *, only_with_run: bool = False, with_name: bool = False) -> None:
+def sync_start(disk: Disk, directory: str, *, with_name: bool = False) -> None:
     """Sync SYNCED_FILE if there is one. Raises OSError, unless the disk is full: retention must work then.
 
     Args:
@@ -46,12 +47,32 @@ def sync_start(disk: Disk, directory: str, *, only_with_run: bool = False, with_
     path = f"{directory}/{SYNCED_FILE}"
     # Only opening a file raises FileNotFoundError: see `file_calls.sync_failure`.
     with warning_on_failure(f"sync {path}", only_if_full=True), suppress(FileNotFoundError):
-        if only_with_run and read_synced(disk, directory, last_run=0) is None:
-            return
         with closing(disk.open(path)) as note:
-            note.sync()
+            try:
+                note.sync()
+            except OSError as error:
+                if not _empty_if_full(note, error):
+                    raise
+                note.sync()
         if with_name:
             disk.sync_dir(directory)
+
+
+def overwrite(note: DiskFile, run: int, start: int, end: int, *, has_new_start: bool) -> None:
+    """Do `write_synced` in an open note. Raises OSError."""
+    try:
+        note.write_at(0, [encode_synced(run, start, end)])
+    except OSError as error:
+        if has_new_start:
+            _empty_if_full(note, error)
+        raise
+
+
+def _empty_if_full(note: DiskFile, error: OSError) -> bool:
+    """Empty a note that a full disk keeps at an old log start offset, or startup would undo the deletion."""
+    if is_full := error.errno in (errno.ENOSPC, errno.EDQUOT):
+        note.truncate(0)
+    return is_full
 
 
 def open_synced(disk: Disk, directory: str) -> DiskFile:

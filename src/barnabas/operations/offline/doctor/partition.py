@@ -603,7 +603,7 @@ class _Examination:
             offsets = range(end, max(known_end, evidence.high_watermark))
             found = lost(LOG_END, target.path, cause, offsets, self._epoch)
             report.add(replace(found, markers=self._markers.lost(found.loss, max(self._epoch, 0))))
-        elif report.verdict.start < evidence.log_start <= end:
+        elif report.verdict.start < (evidence.refused_start or evidence.log_start) <= end:
             report.add(derived("checkpoint", target.path, report.verdict.warning))
         if report.verdict.state is State.DAMAGED and all(
             f.severity is Severity.NOTE for f in report.findings
