@@ -123,11 +123,11 @@ def test_a_full_disk_fails_the_sync_of_a_log_start_only_with_a_warning(failing, 
 
     disk = MemoryDisk()
     disk.make_dirs(PATH)
-    synced_note.sync_start(disk, PATH, with_name=True)
+    synced_note.sync_start(disk, PATH)
     synced_note.write_synced(disk, PATH, 1, synced_note.Synced(5, 9))
     assert not caplog.text
     disk.on_operation = fail
-    synced_note.sync_start(disk, PATH, with_name=True)
+    synced_note.sync_start(disk, PATH)
     assert f"cannot sync {PATH}/{synced_note.SYNCED_FILE}" in caplog.text
 
 

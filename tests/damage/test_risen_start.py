@@ -6,9 +6,11 @@ from unittest.mock import patch
 
 import pytest
 
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage.checkpoints import checkpoint_file
-from barnabas.storage.loading.evidence import with_own_evidence
+from barnabas.storage.loading.evidence import DirectoryEvidence, with_own_evidence
 from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.log import Log
 from barnabas.storage.notes.synced_note import NO_RUN, SYNCED_FILE, Synced, write_synced
 from barnabas.storage.topic_partition import TopicPartition
 from harness.sim.disk import MemoryDisk, MemoryFile
@@ -106,12 +108,38 @@ def test_a_purge_survives_a_crash_although_a_full_disk_had_no_room_for_its_note(
         assert REFUSED not in caplog.text
 
 
+def test_a_purge_survives_a_crash_although_its_first_try_failed_before_the_note():
+    with filled(Standalone) as world:
+        world.create()
+        world.write()
+        world.disks[1].keep_all()
+        failure = ApiError(ErrorCode.CORRUPT_MESSAGE, "a corrupt header")
+        with patch.object(Log, "update_first_unstable_offset", side_effect=[failure, None, None]):
+            world.delete_records(2)
+        lose_unsynced_writes(world)
+        assert world.offset("orders", -2) == 2
+
+
+def test_a_purge_by_apache_kafka_survives_two_crashes_although_only_its_checkpoint_has_it():
+    read = DirectoryEvidence.read
+    with filled(Standalone) as world:
+        world.create()
+        world.write()
+        world.kill(1)
+        raise_checkpoint(world.disks[1], 3)
+        world.disks[1].keep_all()
+        with patch.object(DirectoryEvidence, "read", lambda *a, **k: read(*a, **k | {"is_foreign": True})):
+            world.start(1)
+        lose_unsynced_writes(world)
+        assert world.offset("orders", -2) == 3
+
+
 @pytest.mark.parametrize(
     ("facts", "epochs_start", "start"),
     [
         ({}, 2, 2),
         ({}, None, 2),
-        ({}, 50, 50),  # a release that did not sync a replica's note
+        ({}, 50, 50),
         ({"is_own_checkpoint": False}, 2, 50),  # Apache Kafka writes no note
         ({"tiered": True}, 2, 50),  # see test_only_copy.py
         ({"log_start": 5}, 2, 5),  # it deletes nothing, because the first segment begins at 10

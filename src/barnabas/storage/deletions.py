@@ -86,7 +86,7 @@ class PendingDeletions:
             for directory in dict.fromkeys(one.rpartition("/")[0] for one in paths if one.endswith(_SEGMENT)):
                 try:
                     # Otherwise a power failure would make the deleted segments look lost.
-                    sync_start(disk, directory, with_name=True)
+                    sync_start(disk, directory)
                 except OSError as error:
                     errors.append((f"{directory}/{SYNCED_FILE}", error))
             for path in paths:

@@ -814,7 +814,7 @@ class Log:
             self.leader_epochs.truncate_from_start(offset)
             self.producers.log_start_advanced(offset)
             self.update_first_unstable_offset()
-            self.note_offsets(has_new_start=True)
+            self.note_offsets()
         self.deleter.delete_segments_before_start()
 
     def give_up_missing(self, offset: int) -> None:
@@ -965,7 +965,7 @@ class Log:
         if self.durability.held is not None:
             self._release(work.log_end if is_same_log else None)
 
-    def note_offsets(self, *, has_new_start: bool = False) -> None:
+    def note_offsets(self) -> None:
         """Record the log start offset with a checksum, and with `run` the recovery point."""
         run, end = (
             (synced_note.NO_RUN, 0) if self.run_number is None else (self.run_number, self.recovery_point)
@@ -974,7 +974,7 @@ class Log:
             file = self._synced_file = self._synced_file or synced_note.open_synced(
                 self.directory.disk, self.path
             )
-            synced_note.overwrite(file, run, self.log_start_offset, end, has_new_start=has_new_start)
+            file.write_at(0, [synced_note.encode_synced(run, self.log_start_offset, end)])
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
                 raise self.directory.failed(error, f"flushing {self.name}") from error

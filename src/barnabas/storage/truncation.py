@@ -225,7 +225,7 @@ class LogTruncation:
             self._log.give_up_missing(missing.stop)  # the log has no batch after that range any more
         if offset != self._log.log_start_offset:
             self._log.log_start_offset = offset
-            self._log.note_offsets(has_new_start=True)
+            self._log.note_offsets()
 
     def _start_segment(self, base_offset: int) -> None:
         log = self._log

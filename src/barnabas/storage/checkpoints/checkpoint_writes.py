@@ -135,7 +135,7 @@ class _File:
             stored = checkpoint_file.read_offsets(directory.disk, self.path)
         for key, start in starts.items():
             if stored.get(key) != start:
-                synced_note.sync_start(directory.disk, f"{directory.path}/{key}")
+                synced_note.confirm_start(directory.disk, f"{directory.path}/{key}", start)
 
     def notify_waiters(self, written: int | None) -> None:
         """Run the callbacks that wait for sequence numbers up to `written`, or all if it is None."""

@@ -271,11 +271,13 @@ class OpeningLog:
             if damage_marks.DAMAGED_FILE in (self._names or ()) or self._missing_start:
                 self._recall_damage(result.log)
             has_risen = start > evidence.deleted_to and (self.keeps_start or verdict.lost_from is not None)
-            kept = evidence.kept_start
-            was_raised_by_other = not evidence.is_own_checkpoint and kept is not None and start > kept
-            has_moved = has_risen or was_raised_by_other or self.has_lowered_start
-            if has_moved or (evidence.clean and start > (first or 0) and start != kept):
+            is_unnoted = start > (first or 0) and start != evidence.kept_start
+            is_foreign = is_unnoted and evidence.kept_start is not None and not evidence.is_own_checkpoint
+            if has_risen or self.has_lowered_start or is_foreign or (is_unnoted and evidence.clean):
                 result.log.note_offsets()
+            if is_foreign:  # the next startup takes the same checkpoint for Barnabas's own
+                with warning_on_failure(f"sync {self.path}/{synced_note.SYNCED_FILE}", only_if_full=True):
+                    synced_note.confirm_start(self._disk, self.path, start)
         if self._is_rebuilt:
             # The checkpoint must not fall back to where the scan began.
             result.log.flush()

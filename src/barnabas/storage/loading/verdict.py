@@ -24,7 +24,7 @@ class Evidence:
         known_end: the offsets below it were synced; None if unknown.
         log_start: as checkpointed, unless that is `refused_start`.
         is_own_checkpoint: Barnabas wrote that checkpoint, so it had synced the log's note first.
-        refused_start: a checkpointed log start offset that the other two copies show to be corrupt.
+        refused_start: a checkpointed log start offset that the other two copies show to be wrong.
         noted_start: the log start offset in the last run's own note, which is synced before its checkpoint.
         kept_start: the log start offset in any run's note. It has a checksum, but may be outdated.
         high_watermark: as checkpointed. Those offsets existed, but may not have been synced.
@@ -257,7 +257,7 @@ def judge(files: LogFiles, evidence: Evidence) -> Verdict:
     if evidence.refused_start is not None:
         warnings.append(
             f"log-start-offset-checkpoint gives the log start offset {evidence.refused_start}, which no "
-            f"other file confirms; it starts at {start}"
+            f"other file confirms; it starts at {start}, so repeat any DeleteRecords"
         )
     if max(start, end) < evidence.high_watermark and not evidence.clean:
         warnings.append(f"offsets {end} to {evidence.high_watermark - 1} were not synced and are lost")

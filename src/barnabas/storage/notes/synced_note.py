@@ -12,6 +12,7 @@ from barnabas.base import broker_files
 from barnabas.protocol.checksum import crc32c
 from barnabas.storage.notes.note_files import read_note
 from barnabas.storage.optional_writes import warning_on_failure
+from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.system.disk import Disk, DiskFile
 
 SYNCED_FILE = broker_files.SYNCED.name
@@ -38,41 +39,35 @@ def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
         file.write_at(0, [encode_synced(run, *offsets)])
 
 
-def sync_start(disk: Disk, directory: str, *, with_name: bool = False) -> None:
-    """Sync SYNCED_FILE if there is one. Raises OSError, unless the disk is full: retention must work then.
-
-    Args:
-        with_name: sync the directory too.
-    """
+def sync_start(disk: Disk, directory: str) -> None:
+    """Sync SYNCED_FILE and its name. Raises OSError, unless the disk is full: retention must work then."""
     path = f"{directory}/{SYNCED_FILE}"
     # Only opening a file raises FileNotFoundError: see `file_calls.sync_failure`.
     with warning_on_failure(f"sync {path}", only_if_full=True), suppress(FileNotFoundError):
         with closing(disk.open(path)) as note:
+            note.sync()
+        disk.sync_dir(directory)
+
+
+def confirm_start(disk: Disk, directory: str, start: int) -> None:
+    """Make sure that SYNCED_FILE cannot outvote a checkpoint with this log start offset. Raises OSError.
+
+    The note is synced. If it has missed the offset, as on a full disk, it is emptied instead.
+    """
+    with suppress(FileNotFoundError), closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
+        kept = read_synced(disk, directory, NO_RUN)
+        if kept is None or kept.start >= start:
             try:
                 note.sync()
             except OSError as error:
-                if not _empty_if_full(note, error):
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                     raise
-                note.sync()
-        if with_name:
-            disk.sync_dir(directory)
-
-
-def overwrite(note: DiskFile, run: int, start: int, end: int, *, has_new_start: bool) -> None:
-    """Do `write_synced` in an open note. Raises OSError."""
-    try:
-        note.write_at(0, [encode_synced(run, start, end)])
-    except OSError as error:
-        if has_new_start:
-            _empty_if_full(note, error)
-        raise
-
-
-def _empty_if_full(note: DiskFile, error: OSError) -> bool:
-    """Empty a note that a full disk keeps at an old log start offset, or startup would undo the deletion."""
-    if is_full := error.errno in (errno.ENOSPC, errno.EDQUOT):
-        note.truncate(0)
-    return is_full
+            else:
+                return
+        segments = (f"{directory}/{name}" for name in disk.list_dir(directory) if name.endswith(LOG_SUFFIX))
+        if any(one < file_stem(directory, start) + LOG_SUFFIX for one in segments):  # or they imply the start
+            note.truncate(0)
+            note.sync()
 
 
 def open_synced(disk: Disk, directory: str) -> DiskFile:
