@@ -88,12 +88,11 @@ class Checker:
         self._stock = Written(self._written())
         for key, batches in self._stock.logs.items():
             if key[0].startswith(_COMPACTED):
-                end = batches[-1].next_offset if batches else 0
-                ever = {o: record for o, record in self._records.get(key, {}).items() if o < end}
-                self._records[key] = ever
-                for batch in batches:
-                    for record in batch.records:
-                        ever[record.offset] = record.key, record.value
+                names = world.machine.disk.list_dir(f"{ROOT}/{key[0]}")
+                bases = [int(name[:-4]) for name in names if name.endswith(".log")]
+                end = max([batches[-1].next_offset if batches else 0, *bases])  # a swap may be under way
+                self._records[key] = {o: one for o, one in self._records.get(key, {}).items() if o < end}
+                self._note_records(key, batches)
         self._kept_since_recovered = self._kept_since_recovered and all_kept
         self._kept_since_settled = self._kept_since_settled and all_kept
         if not all_kept:
@@ -101,6 +100,10 @@ class Checker:
                 for transaction in producer.transactions:
                     if transaction.outcome == "committed" and not transaction.is_durable:
                         transaction.outcome = "unsure"
+
+    def _note_records(self, key: LogKey, batches: list[StoredBatch]) -> None:
+        ever = self._records.setdefault(key, {})
+        ever.update((one.offset, (one.key, one.value)) for batch in batches for one in batch.records)
 
     def _written(self) -> dict[LogKey, list[StoredBatch]]:
         disk = self._world.machine.disk
@@ -133,8 +136,10 @@ class Checker:
     def _segment_goes(self, path: str) -> None:
         """Record the content of a segment being deleted: a power loss may undo the deletion."""
         file = self._world.machine.disk.open_readonly(path)
-        gone = self._gone.setdefault(self._key_of(path.rpartition("/")[0]), {})
-        gone.update((batch.base_offset, batch) for batch in split_batches(file.read_at(0, file.size())))
+        key, batches = self._key_of(path.rpartition("/")[0]), split_batches(file.read_at(0, file.size()))
+        self._gone.setdefault(key, {}).update((batch.base_offset, batch) for batch in batches)
+        if key[0].startswith(_COMPACTED):
+            self._note_records(key, batches)
 
     # After startup -----------------------------------------------------------------------------------
 
@@ -264,6 +269,10 @@ class Checker:
         cleaned_to = self._synced_to.get((log.topic, log.partition), 0)
         missing = [offset for offset in self._records[key] if cleaned_to <= offset and offset not in there]
         expect(not missing, f"{log.name}: {missing} are gone, compacted up to {cleaned_to}, end {end}")
+        if not log.topic.startswith("__"):  # an aborted commit is removed without a successor
+            newest = {name: (offset, value) for offset, (name, value) in sorted(self._records[key].items())}
+            lost = [offset for offset, value in newest.values() if value is not None and offset not in there]
+            expect(not lost, f"{log.name}: {lost} are gone, although each is the newest record of its key")
 
     def _check_history(self, history: PartitionHistory, log: Log, batches: list[StoredBatch]) -> None:
         end, start = log.log_end_offset, log.log_start_offset

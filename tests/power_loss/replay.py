@@ -15,10 +15,12 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
+from tests.power_loss.compacting import CompactingRun
 from tests.power_loss.failed_syncs import FailedSyncRun
 from tests.power_loss.run import CRASHES, STEPS_MAX, PowerLossRun
 
 STORY_LINES = 60
+KINDS = {"usual": PowerLossRun, "failed-syncs": FailedSyncRun, "compacting": CompactingRun}
 
 
 class FaultLines(logging.Handler):
@@ -48,14 +50,14 @@ def listening(level: int = logging.ERROR) -> Iterator[list[str]]:
 
 
 def run_seed(
-    seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES, failed_syncs: bool = False
+    seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES, kind: str = "usual"
 ) -> PowerLossRun:
     """Run one seed.
 
     Raises:
         AssertionError: a rule was broken; the text says how to replay it.
     """
-    world = (FailedSyncRun if failed_syncs else PowerLossRun)(seed, steps_max=steps_max, crashes=crashes)
+    world = KINDS[kind](seed, steps_max=steps_max, crashes=crashes)
     with listening() as faults:
         try:
             world.run()
@@ -65,33 +67,33 @@ def run_seed(
             told = "\n".join([*faults[:3], *world.story[-STORY_LINES:]])
             raise AssertionError(
                 f"seed {seed}: {error}\nreplay: python -m tests.power_loss.replay {seed} "
-                f"--steps {steps_max} --crashes {crashes}{' --failed-syncs' * failed_syncs}\n{told}"
+                f"--steps {steps_max} --crashes {crashes} --kind {kind}\n{told}"
             ) from error
     return world
 
 
-def shrink(seed: int, *, failed_syncs: bool) -> tuple[int, int] | None:
+def shrink(seed: int, *, kind: str) -> tuple[int, int] | None:
     """Return the fewest crashes, then steps, with which a seed fails; None if it passes."""
     for crashes in range(CRASHES + 1):
         for steps_max in (8, 16, 30, 45, STEPS_MAX):
             try:
-                run_seed(seed, steps_max=steps_max, crashes=crashes, failed_syncs=failed_syncs)
+                run_seed(seed, steps_max=steps_max, crashes=crashes, kind=kind)
             except AssertionError:
                 return crashes, steps_max
     return None
 
 
-def _outcome(failed_syncs: bool, seed: int) -> tuple[int, str]:
+def _outcome(kind: str, seed: int) -> tuple[int, str]:
     try:
-        run_seed(seed, failed_syncs=failed_syncs)
+        run_seed(seed, kind=kind)
     except AssertionError as error:
         return seed, str(error).partition("\n")[0]
     return seed, ""
 
 
-def run_many(seeds: Iterable[int], jobs: int, *, failed_syncs: bool = False) -> dict[int, str]:
+def run_many(seeds: Iterable[int], jobs: int, *, kind: str = "usual") -> dict[int, str]:
     """Run seeds in `jobs` processes; return the first line of each failure, by seed."""
-    outcome = partial(_outcome, failed_syncs)
+    outcome = partial(_outcome, kind)
     if jobs <= 1:
         return {seed: said for seed, said in map(outcome, seeds) if said}
     with ProcessPoolExecutor(jobs) as pool:
@@ -105,12 +107,12 @@ def main() -> None:
     parser.add_argument("--steps", type=int, default=STEPS_MAX)
     parser.add_argument("--crashes", type=int, default=CRASHES)
     parser.add_argument("--shrink", action="store_true")
-    parser.add_argument("--failed-syncs", action="store_true")
+    parser.add_argument("--kind", choices=KINDS, default="usual")
     options = parser.parse_args()
     first, dash, behind = options.seeds.partition("-")
     if dash:
         began = time.monotonic()
-        failed = run_many(range(int(first), int(behind)), options.jobs, failed_syncs=options.failed_syncs)
+        failed = run_many(range(int(first), int(behind)), options.jobs, kind=options.kind)
         for seed, said in sorted(failed.items()):
             print(f"{seed}: {said}")
         count = int(behind) - int(first)
@@ -118,11 +120,9 @@ def main() -> None:
         sys.exit(bool(failed))
     seed = int(first)
     if options.shrink:
-        print("crashes, steps:", shrink(seed, failed_syncs=options.failed_syncs))
+        print("crashes, steps:", shrink(seed, kind=options.kind))
         return
-    world = run_seed(
-        seed, steps_max=options.steps, crashes=options.crashes, failed_syncs=options.failed_syncs
-    )
+    world = run_seed(seed, steps_max=options.steps, crashes=options.crashes, kind=options.kind)
     print("\n".join(world.story))
 
 

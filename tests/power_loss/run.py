@@ -53,6 +53,8 @@ class PowerLossRun:
     """
 
     offsets_topic = OFFSETS_TOPIC
+    fixed_settings = ()
+    keyed_configs = ()
 
     def __init__(
         self, seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES, durable: bool = False
@@ -108,7 +110,9 @@ class PowerLossRun:
         }
         if not self.internal_durable:
             overrides["log.flush.interval.messages"] = str(2**63 - 1)
-        return load_settings(overrides=[f"{key}={value}" for key, value in overrides.items()])
+        return load_settings(
+            overrides=[*(f"{key}={value}" for key, value in overrides.items()), *self.fixed_settings]
+        )
 
     # Used by the clients -----------------------------------------------------------------------------
 
@@ -241,7 +245,7 @@ class PowerLossRun:
         for name, partitions, configs in (
             (OFFSETS_TOPIC, 2, {}),
             ("safe", 2, {"flush.messages": "1"}),
-            ("keyed", 1, {"cleanup.policy": "compact", "flush.messages": flush}),
+            ("keyed", 1, {"cleanup.policy": "compact", "flush.messages": flush, **dict(self.keyed_configs)}),
         ):
             if not any(topic.name == name and topic.state != "gone" for topic in self.topics):
                 self._act(admin, admin.create_first(name, partitions, configs))

@@ -23,6 +23,7 @@ SEEDS = 25, SEEDS_UNTIL_NOTICED, 2000
 QUICKLY_NOTICED = (
     "appended_names_are_not_synced",
     "appends_are_answered_before_their_sync",
+    "cleaned_segments_are_not_synced",
     "metadata_are_answered_before_their_sync",
     "producer_ids_are_not_reserved",
     "replaced_files_are_not_synced",
@@ -51,12 +52,18 @@ def test_startup_checkpoints_no_recovery_point_past_an_unwritten_leader_epoch(se
 @pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", seeds(25, 400, 2000))
 def test_after_failed_syncs_and_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
-    run_seed(seed, failed_syncs=True)
+    run_seed(seed, kind="failed-syncs")
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("seed", seeds(5, 200, 2000))
+def test_after_power_loss_during_compactions_each_key_has_its_newest_record(seed: int) -> None:
+    run_seed(seed, kind="compacting")
 
 
 def test_a_recovery_that_relies_on_the_page_cache_is_detected() -> None:
     with mock.patch.object(MemoryFile, "write_again"), pytest.raises(AssertionError, match="replay:"):
-        run_until_noticed(failed_syncs=True)
+        run_until_noticed(kind="failed-syncs")
 
 
 @pytest.mark.parametrize(
@@ -70,7 +77,7 @@ def test_a_recovery_that_relies_on_the_page_cache_is_detected() -> None:
 )
 def test_a_durability_mutation_is_detected(rule: str) -> None:
     with broken(RULES[rule]), pytest.raises(AssertionError, match="replay:"):
-        run_until_noticed()
+        run_until_noticed(kind="compacting" if rule == "cleaned_segments_are_not_synced" else "usual")
 
 
 @pytest.mark.extended
