@@ -120,14 +120,6 @@ def test_the_restore_returns_to_the_backup(node):
     assert_is_quiet(node)
 
 
-def test_the_timer_makes_a_backup_at_night(node):
-    before = backups(node)
-    node.run("date --set \"$(date --date '+2 days' +%F) 04:14:55\"")
-    poll(lambda: backups(node), lambda found: found != before, "the timer's backup", TIMEOUT_S, pause_s=2)
-    assert unit_property(node, "Result", "barnabas-backup") == "success"
-    node.run(f"barnabas doctor {BACKUPS}/{max(backups(node))}")
-
-
 def test_the_broker_does_not_start_without_its_disk(node):
     node.run(f"systemctl stop barnabas; umount {DATA}; cp /etc/fstab /root/fstab")
     node.run("sed -i '/vdc/s/defaults/no-such-option/' /etc/fstab; systemctl daemon-reload")
@@ -190,6 +182,15 @@ def test_the_console_the_registry_and_tiering_work_in_the_sandbox(node):
 
 
 @pytest.mark.xdist_group("upgrade")
+def test_the_timer_makes_a_backup_at_night(node):
+    """It is the last test of this node, because a broker that starts after the step warns of the clock."""
+    before = backups(node)
+    node.run("date --set \"$(date --date '+2 days' +%F) 04:14:55\"")
+    poll(lambda: backups(node), lambda found: found != before, "the timer's backup", TIMEOUT_S, pause_s=2)
+    assert unit_property(node, "Result", "barnabas-backup") == "success"
+    node.run(f"barnabas doctor {BACKUPS}/{max(backups(node))}")
+
+
 def test_an_upgrade_from_0_9_0_and_its_rollback_keep_the_records(tmp_path, debian_system, releases):
     def version():
         pid = unit_property(guest, "MainPID")

@@ -57,8 +57,8 @@ class RetentionRules:
         return cls(now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=clock)
 
     def at(self, now_ms: int) -> RetentionRules:
-        """Return the rules that will apply at a later wall time."""
-        return replace(self, now_ms=now_ms, timeline=None)
+        """Return the rules that will apply at a later wall time. A step of the clock may have passed it."""
+        return replace(self, now_ms=max(now_ms, self.now_ms), timeline=None)
 
     def age_ms(self, timestamp_ms: int) -> int:
         if self.timeline is None:

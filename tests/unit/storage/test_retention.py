@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError
-from barnabas.base.timeline import Timeline
+from barnabas.base.timeline import ExpiryHold, Timeline
 from barnabas.storage import retention
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -337,3 +337,11 @@ def test_a_log_that_the_cleaner_has_queued_does_not_cancel_the_check_of_the_othe
     harness.manager.retention.check_soon(next(iter(harness.manager.registry.logs)))
     harness.search()
     assert other.log_start_offset == 5
+
+
+def test_a_hold_that_outlasts_a_step_of_the_clock_takes_no_new_record_for_one_of_the_future(caplog):
+    machine = RetentionHarness()
+    machine.manager.retention._clock.hold = ExpiryHold(until_ms=machine.clock.wall_ms() - 2 * DAY_MS)
+    machine.log(batches=1)
+    machine.search()
+    assert "in the future" not in caplog.text
