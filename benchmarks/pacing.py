@@ -1,4 +1,4 @@
-"""Catching up over loopback where the system's congestion control does not pace its sends.
+"""Catching up over loopback where the system's congestion control paces its sends, and where it does not.
 
 Both brokers run in a network namespace, so that the machine's own setting stays as it is.
 """
@@ -9,6 +9,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, redirect_stdout
+from functools import partial
 from pathlib import Path
 
 from benchmarks.compare.brokers import Barnabas, Broker, Kafka, describe_kafka, install
@@ -25,8 +26,8 @@ CONGESTION_CONTROL = Path("/proc/sys/net/ipv4/tcp_congestion_control")
 
 
 @contextmanager
-def catching_up(broker: Broker) -> Iterator[Measure]:
-    CONGESTION_CONTROL.write_text("reno")
+def catching_up(algorithm: str, broker: Broker) -> Iterator[Measure]:
+    CONGESTION_CONTROL.write_text(algorithm)
     with raw.fetch(CATCH_UP, broker) as measure:
         yield measure
 
@@ -35,7 +36,7 @@ WORKLOAD = Workload(
     title=NAME,
     method="",
     metrics=raw.METRICS,
-    cases={"Reno": catching_up},
+    cases={"BBR, which paces": partial(catching_up, "bbr"), "Reno": partial(catching_up, "reno")},
 )
 
 

@@ -71,15 +71,15 @@ def _run_in_own_group(command: list[str]) -> tuple[int | None, str]:
 
 PROGRAMS = {
     "pacing": Program(
-        title="Catching up without pacing",
+        title="Catching up with and without pacing",
         module="benchmarks.pacing",
         syncs=NEITHER_SYNCS,
         quick_options="--quick",
         installs=True,
-        method="The catching-up case of Application traffic is repeated in a network namespace, with reno as"
-        " the congestion control. It shows what to expect on a system without pacing, such as one with"
-        " Linux's default, CUBIC. BBR paces sends with kernel timers, also over loopback. On a system with"
-        " BBR, Barnabas gives such connections reno, and Apache Kafka does not.",
+        method="The catching-up case of Application traffic is repeated in a network namespace, with each"
+        " congestion control as the system's default. BBR paces sends with kernel timers, also over loopback."
+        " Barnabas gives such connections reno instead, and Apache Kafka does not. The second row shows what"
+        " to expect on a system without pacing, such as one with Linux's default, CUBIC.",
     ),
     "scale": Program(
         title="Scale",

@@ -185,7 +185,7 @@ def readme_section(results: Results) -> str:
     if "TCP bbr" in results.about().get("Hardware", ""):
         notes.append(
             "This machine's congestion control is BBR, which affects the rate of catching up; see"
-            " [the same row without it](docs/benchmarks.md#catching-up-without-pacing)."
+            " [the same row without it](docs/benchmarks.md#catching-up-with-and-without-pacing)."
         )
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")

@@ -271,7 +271,7 @@ def test_publishing_one_table_leaves_the_others_as_they_are(tmp_path, results):
         results.remove(["pacing"])
         results.add(workload="pacing", output=f"| Case | Rate |\n| --- | --- |\n| Java | {rate} |")
         publish_tables(results, tmp_path)
-        added = re.search(r"(?s)## Catching up without pacing\n.*?(?=## Scrub)", page.read_text())[0]
+        added = re.search(r"(?s)## Catching up with and without pacing\n.*?(?=## Scrub)", page.read_text())[0]
         assert f"| Java | {rate} |\n\n{OTHER_RUN}" in added
         assert page.read_text().replace(added, "") == before
     results.add(workload="pacing", case="all", server="Barnabas", failed="exit status 1")
