@@ -88,7 +88,7 @@ class Checker:
         self._stock = Written(self._written())
         for key, batches in self._stock.logs.items():
             if key[0].startswith(_COMPACTED):
-                names = world.machine.disk.list_dir(f"{ROOT}/{key[0]}")
+                names = world.machine.disk.list_dir(f"{ROOT}/{key[0]}") if world.interrupts_swaps else ()
                 bases = [int(name[:-4]) for name in names if name.endswith(".log")]
                 end = max([batches[-1].next_offset if batches else 0, *bases])  # a swap may be under way
                 self._records[key] = {o: one for o, one in self._records.get(key, {}).items() if o < end}
@@ -138,7 +138,7 @@ class Checker:
         file = self._world.machine.disk.open_readonly(path)
         key, batches = self._key_of(path.rpartition("/")[0]), split_batches(file.read_at(0, file.size()))
         self._gone.setdefault(key, {}).update((batch.base_offset, batch) for batch in batches)
-        if key[0].startswith(_COMPACTED):
+        if self._world.interrupts_swaps and key[0].startswith(_COMPACTED):
             self._note_records(key, batches)
 
     # After startup -----------------------------------------------------------------------------------

@@ -4,6 +4,7 @@ from tests.power_loss.run import PowerLossRun
 
 
 class CompactingRun(PowerLossRun):
+    interrupts_swaps = True
     fixed_settings = (
         "log.cleaner.enable=true",
         "log.cleaner.backoff.ms=300",

@@ -55,6 +55,7 @@ class PowerLossRun:
     offsets_topic = OFFSETS_TOPIC
     fixed_settings = ()
     keyed_configs = ()
+    interrupts_swaps = False
 
     def __init__(
         self, seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES, durable: bool = False
