@@ -62,6 +62,7 @@ TARGETS = {
     ("synced", synced.COMMITS, "requests_per_s"): Target(2, at_least=True),
     **{("slow-sync", case, "requests_per_s"): Target(1, at_least=True) for case in synced.SLOW_DISK.cases},
     **{("both-sync", case, "records_per_s"): Target(2, at_least=True) for case in synced.BOTH.cases},
+    ("both-sync", synced.WAITING, "records_per_s"): Target(1.5, at_least=True),
     **{("quiet-sync", case, "p99_us"): Target(1.0) for case in synced.QUIET_PRODUCER.cases},
     **{
         ("defaults", f"{client}, {partitions}", "records_per_s"): Target(bound, at_least=True)

@@ -37,8 +37,9 @@ SHAPES = {
 }
 COMMITS = "OffsetCommit, 16 connections of one group"
 TRANSACTIONS = "Java, transactions of 10 records"
-WAITING = partial(clients.pipeline, java=True, setting="linger.ms=0 waits=true")
+WAITING = "Java, waiting for each record, linger.ms=0"
 CLIENTS: dict[str, Case] = {
+    WAITING: partial(clients.pipeline, java=True, setting="linger.ms=0 waits=true"),
     **{
         f"{client}, {count} partition{'s' if count > 1 else ''}": partial(
             clients.pipeline, java=client == "Java", partitions=count
@@ -213,7 +214,8 @@ BOTH = Workload(
     title="Real clients, both brokers syncing",
     method="Both brokers get `log.flush.interval.messages=1` as a dynamic config, so that they also sync"
     " offset commits and transactions. The clients are those of the librdkafka and Java sections, on 12"
-    " partitions unless the case says otherwise.",
+    " partitions unless the case says otherwise. In the first case, the producer sends a record only after"
+    " the previous one is acknowledged.",
     syncs=BOTH_SYNC,
     metrics=clients.METRICS,
     cases={name: partial(syncing, case) for name, case in CLIENTS.items()},
@@ -229,10 +231,7 @@ DEFAULTS = Workload(
     " producer sends a record only after the previous one is acknowledged.",
     syncs=ONLY_BARNABAS_SYNCS,
     metrics=clients.METRICS,
-    cases={
-        name: partial(at_its_default, case)
-        for name, case in ({"Java, waiting for each record, linger.ms=0": WAITING} | CLIENTS).items()
-    },
+    cases={name: partial(at_its_default, case) for name, case in CLIENTS.items()},
     repeated_cases=(TRANSACTIONS,),
     warm_up_s=50,
     rounds_s=clients.ROUNDS_S,
