@@ -16,7 +16,7 @@ from tests.cluster import requests, simulator
 from tests.cluster.simulator import LAG_MS
 from tests.cluster.stage import Stage
 
-FOLLOWER, THREADS = 2, 4
+FOLLOWER, THREADS = 2, 10
 
 
 class SyncGate:
@@ -92,7 +92,7 @@ def test_r9_first_writes_overlap_within_the_number_of_threads_and_stop_no_other_
             stage.send(1, slow_request(stage, topic_id, number))
 
     with hanging_syncs(stage, write_to_all) as jobs:
-        assert len(jobs) == THREADS
+        assert len(jobs) == THREADS - THREADS // 5, "all but the reserved threads"
         assert stage.produce(b"second") == E.NONE
     assert_in_sync(stage, count)
 

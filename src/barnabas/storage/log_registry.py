@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.durations import DurationHistogram
@@ -30,7 +31,7 @@ from barnabas.storage.repair.damaged_logs import DamagedLogs
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
-from barnabas.system.worker import JobLimiter, RunBlocking
+from barnabas.system.worker import RunBlocking
 from barnabas.timing.shared_work import SharedWork
 from barnabas.timing.steps import Steps
 
@@ -70,13 +71,6 @@ class LogRegistry:
     ) -> None:
         self._clock = clock
         self._entropy = entropy
-        # A new topic or leader needs these syncs for all its partitions at once, on threads that appends use.
-        self._preparing_syncs = {
-            directory: JobLimiter(run_syncs, config.flush_threads_per_data_dir) for directory in directories
-        }
-        self._topic_id_writes = {
-            directory: SharedWork(syncs.run) for directory, syncs in self._preparing_syncs.items()
-        }
         self.config = config
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
@@ -95,6 +89,9 @@ class LogRegistry:
         self.group_commit = GroupCommit(
             self.logs, run_syncs, call_at_turn_end, self.flush_times, config.flush_threads_per_data_dir
         )
+        self._topic_id_writes = {
+            directory: SharedWork(partial(self.group_commit.run_job, directory)) for directory in directories
+        }
         self.checkpoints = LogCheckpoints(directories, self.logs, run_blocking)
         self.make_future_logs: Callable[[PendingDeletions], FutureLogs] | None = None
         self.made_future_logs: FutureLogs | None = None
@@ -297,7 +294,7 @@ class LogRegistry:
                 changed.finish_flush(work, error)
             then(None)
 
-        self._preparing_syncs[changed.directory].run(work.run, done)
+        self.group_commit.run_job(changed.directory, work.run, done)
 
     def store_topic_id(self, new: Log, then: Callable[[None], None]) -> None:
         """Make a log's partition.metadata durable on a sync thread, then call back, even after an error.

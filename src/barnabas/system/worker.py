@@ -8,7 +8,6 @@ started only when a job arrives and no thread is free, since most brokers never 
 import errno
 import queue
 import threading
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -78,36 +77,6 @@ def start_thread(target: Callable[[], None], name: str) -> threading.Thread | No
     except RuntimeError:
         return None
     return thread
-
-
-class JobLimiter:
-    """Passes `jobs_max` jobs at a time to a pool, so that its other users never queue behind a burst.
-
-    Event loop only. The jobs start in submission order.
-    """
-
-    __slots__ = ("_free", "_run_blocking", "_waiting")
-
-    def __init__(self, run_blocking: RunBlocking, jobs_max: int) -> None:
-        self._run_blocking = run_blocking
-        self._free = jobs_max
-        self._waiting: deque[tuple[Work, Done]] = deque()
-
-    def run(self, work: Work, done: Done) -> None:
-        """Run `work` on a thread, then `done` on the loop with its OSError, or None."""
-        self._waiting.append((work, done))
-        self._start_next()
-
-    def _start_next(self) -> None:
-        if self._free and self._waiting:
-            self._free -= 1
-            work, done = self._waiting.popleft()
-            self._run_blocking(work, partial(self._finished, done))
-
-    def _finished(self, done: Done, error: OSError | None) -> None:
-        self._free += 1
-        self._start_next()
-        done(error)
 
 
 class WorkerPool:

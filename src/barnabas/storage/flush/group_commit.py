@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.errors import ApiError
-from barnabas.storage.flush.sync_queue import Plan, SyncQueue
+from barnabas.storage.flush.sync_queue import Job, Plan, SyncQueue
 from barnabas.storage.topic_partition import TopicPartition
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from barnabas.storage.flush.work import FlushWork
     from barnabas.storage.log import Log
     from barnabas.storage.log_directory import LogDirectory
-    from barnabas.system.worker import RunBlocking
+    from barnabas.system.worker import Done, RunBlocking, Work
     from barnabas.timing.timer_wheel import Timer, TimerWheel
 
 _log = logging.getLogger(__name__)
@@ -211,7 +211,25 @@ class GroupCommit:
         if self.on_released is not None:
             self.on_released(synced)
 
+    # Jobs
+
+    def run_job(self, directory: LogDirectory, work: Work, done: Done) -> None:
+        """Run a `Job` on one of a directory's threads, then `done` on the loop with its OSError, or None."""
+        self._queue_of(directory).add_job(Job(work, done))
+        self._schedule()
+
+    def _job_ended(self, queue: SyncQueue, plan: Plan, job: Job, error: OSError | None) -> None:
+        queue.free(plan, 1)
+        if queue:
+            self._schedule()
+        job.done(error)
+
     # Rounds
+
+    def _queue_of(self, directory: LogDirectory) -> SyncQueue:
+        if (queue := self._queues.get(directory)) is None:
+            queue = self._queues[directory] = SyncQueue(self._threads, self._is_ready)
+        return queue
 
     def _schedule(self) -> None:
         if self._call_at_turn_end is None:
@@ -230,13 +248,14 @@ class GroupCommit:
         for due in filter(self._is_ready, fresh):
             ready.setdefault(due.directory, {})[due] = self._due[due]
         for directory, logs in ready.items():
-            if directory not in self._queues:
-                self._queues[directory] = SyncQueue(self._threads, self._is_ready)
-            if plan := self._queues[directory].offer(logs):
+            if plan := self._queue_of(directory).offer(logs):
                 self._begin_round(directory, plan)
         for directory, queue in list(self._queues.items()):
             while queue and (plan := queue.next_round()):
-                self._begin_round(directory, plan)
+                for job in plan.jobs:
+                    self._run_blocking(job.work, partial(self._job_ended, queue, plan, job))
+                if plan.logs:
+                    self._begin_round(directory, plan)
 
     def _begin_round(self, directory: LogDirectory, plan: Plan) -> None:
         works = {}

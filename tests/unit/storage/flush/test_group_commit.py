@@ -6,7 +6,7 @@ import pytest
 
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, read_lines, write_offsets
 from tests.support.group_commit_setup import SIZE, GroupCommitHarness, end, end_all
-from tests.support.storage_setup import FIRST_TIMESTAMP, batch
+from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
 
 def test_appends_and_rolls_above_the_checkpointed_recovery_point_do_not_sync_on_the_event_loop() -> None:
@@ -103,6 +103,23 @@ def test_group_commit_syncs_do_not_queue_behind_background_flushes() -> None:
     assert machine.released == [log]
     end(machine.others)
     assert log.recovery_point == 4
+
+
+def test_topic_ids_and_appends_together_take_only_their_directorys_threads() -> None:
+    machine, stored = GroupCommitHarness(), []
+    registry = machine.manager.registry
+    busy = [registry.get_or_create("busy", number, TOPIC_ID, machine.config) for number in range(30)]
+    new = [registry.get_or_create("new", number, TOPIC_ID, machine.config) for number in range(30)]
+    for log in new:
+        registry.store_topic_id(log, stored.append)
+    for log in busy:
+        log.append([batch()], leader_epoch=0)
+    while machine.syncs:
+        assert len(machine.syncs) <= registry.config.flush_threads_per_data_dir
+        end(machine.syncs)
+    assert len(stored) == len(new)
+    assert all(log.topic_id_durable for log in new)
+    assert set(machine.released) == set(busy)
 
 
 def test_the_periodic_flush_skips_a_log_that_is_being_synced() -> None:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from barnabas.storage.flush.sync_queue import LOGS_PER_THREAD_MAX, ROUND_US, SyncQueue
+from barnabas.storage.flush.sync_queue import LOGS_PER_THREAD_MAX, ROUND_US, Job, SyncQueue
 
 
 class FakeLog:
@@ -27,12 +27,21 @@ class Disk:
         self.due.update(logs)
         self._begin(self.queue.offer({log: [writer] for log in logs}))
 
+    def prepare(self, number):
+        jobs = [Job(None, None) for _ in range(number)]
+        for job in jobs:
+            self.queue.add_job(job)
+        self._begin()
+        return jobs
+
     def _begin(self, plan=None):
         while plan := plan or self.queue.next_round():
             assert self.due.issuperset(plan.logs)
             self.due.difference_update(plan.logs)
-            took_us = -(-len(plan.logs) // plan.threads) * self.sync_us
-            heapq.heappush(self.running, (self.now_us + took_us, next(self.order), plan))
+            parts = [plan._replace(logs=[job], threads=1) for job in plan.jobs]
+            for part in parts + [plan] * bool(plan.logs):
+                took_us = -(-len(part.logs) // part.threads) * self.sync_us
+                heapq.heappush(self.running, (self.now_us + took_us, next(self.order), part))
             self.rounds.append(plan)
             assert sum(one.threads for *_, one in self.running) <= self.threads
             plan = None
@@ -75,6 +84,38 @@ def test_a_writer_that_gets_no_reserved_thread_takes_turns_with_a_wide_one(threa
     disk.write("wide", logs(1000))
     disk.run(35_000)
     assert disk.wait_us("other", logs(width)) <= syncs * 10_000
+
+
+@pytest.mark.parametrize(("threads", "width", "syncs"), [(10, 1, 1), (10, 12, 4), (1, 1, 3)])
+def test_a_writer_does_not_wait_for_the_jobs_of_a_new_topic(threads, width, syncs):
+    disk = Disk(10_000, threads)
+    disk.prepare(1000)
+    disk.run(35_000)
+    assert disk.wait_us("other", logs(width)) <= syncs * 10_000
+
+
+@pytest.mark.parametrize(("wide_writers", "syncs"), [(0, 10), (1, 21), (3, 41)])
+def test_jobs_get_the_share_of_one_writer(wide_writers, syncs):
+    disk = Disk(10_000)
+    for writer in range(wide_writers):
+        disk.write(f"wide {writer}", logs(1000))
+    jobs = disk.prepare(80)
+    disk.run(syncs * 10_000)
+    assert all(job in disk.synced_at for job in jobs)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_jobs_start_once_in_order_beside_logs(seed):
+    rng = random.Random(seed)
+    disk, jobs, written = Disk(rng.choice([100, 20_000]), rng.choice([1, 2, 5, 10, 64])), [], []
+    for _ in range(60):
+        jobs += disk.prepare(rng.choice([0, 1, 2, 40]))
+        written += (new := logs(rng.choice([1, 12, 90])))
+        disk.write(f"writer {rng.randrange(6)}", new)
+        disk.run(disk.now_us + rng.randrange(3 * disk.sync_us))
+    disk.run()
+    assert [job for plan in disk.rounds for job in plan.jobs] == jobs
+    assert set(disk.synced_at) == {*jobs, *written}
 
 
 def test_narrow_writers_do_not_starve_a_wide_one():
