@@ -16,14 +16,13 @@ from elftools.elf.elffile import ELFFile
 from macholib import mach_o
 from macholib.MachO import MachO
 
-from tools.release.targets import Target
+from tools.release.targets import MACH_CPUS, Target
 from tools.release.workspace import ReleaseError, files_in
 
 _MAGIC = {b"\x7fELF": "ELF", b"\xcf\xfa\xed\xfe": "Mach-O", b"\xca\xfe\xba\xbe": "Mach-O", b"MZx\0": "PE",
           b"MZ\x90\0": "PE"}  # fmt: skip
 _FORMATS = {"linux": "ELF", "musl": "ELF", "macos": "Mach-O", "windows": "PE"}
 _ELF_MACHINES = {"x86_64": "EM_X86_64", "aarch64": "EM_AARCH64"}
-_MACH_CPUS = {"x86_64": 0x01000007, "aarch64": 0x0100000C}
 _PE_X86_64 = 0x8664
 _PE_IMPORTS = ("IMPORT", "DELAY_IMPORT")
 
@@ -89,7 +88,7 @@ def _elf_faults(file: Path, tree: Path, target: Target, glibc_max: tuple[int, in
 
 
 def _mach_faults(file: Path, tree: Path, target: Target, macos_max: tuple[int, int]) -> Iterator[str]:
-    slices = [one for one in MachO(str(file)).headers if one.header.cputype == _MACH_CPUS[target.arch]]
+    slices = [one for one in MachO(str(file)).headers if one.header.cputype == MACH_CPUS[target.arch]]
     if not slices:
         yield f"has no code for {target.arch}"
         return

@@ -1,6 +1,6 @@
 """All of a bundle but Barnabas itself: the launcher, a trimmed Python, the dependencies and their licences.
 
-No macOS binary is changed, so signatures stay valid. Bytecode is marked as unchecked, so Python uses it
+No signed byte of a macOS binary is changed. Bytecode is marked as unchecked, so Python uses it
 whatever times the files have.
 """
 
@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 
 from tools.release import compiler, conda, licenses
-from tools.release.strip import strip_debug
+from tools.release.strip import strip_debug, strip_other_architectures
 from tools.release.targets import BUNDLE_SYSTEM_MIN, Target, this_platform
 from tools.release.workspace import CONSTRAINTS, HERE, ROOT, cached, run, run_module
 
@@ -80,6 +80,9 @@ def _fill(bundle: Path, target: Target) -> None:
         for binary in (bundle / interpreter(target), *bundle.glob(f"python/{_STDLIB}/lib-dynload/*.so")):
             strip_debug(binary)
     _install_dependencies(bundle / site_packages(target), target)
+    if target.os == "macos":
+        for binary in (bundle / site_packages(target)).rglob("*.so"):
+            strip_other_architectures(binary, target)
     packages = [*conda.runtime(target), *conda.kerberos(target)]
     licenses.collect(bundle / "licenses", packages, bundle / site_packages(target))
     _copy_kerberos(bundle, target)

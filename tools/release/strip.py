@@ -1,15 +1,27 @@
-"""Removes debug information from ELF files, which is a third of a bundle. Symbols stay, for profilers.
-
-Binutils' strip handles only its own architecture, and zig has none. This one leaves every byte that is loaded
-where it is, and rewrites only what follows the last segment.
-"""
+"""Removes from binaries what a bundle never runs."""
 
 from pathlib import Path
 
 from elftools.elf.elffile import ELFFile
+from macholib.MachO import MachO
+
+from tools.release.targets import MACH_CPUS, Target
+
+
+def strip_other_architectures(file: Path, target: Target) -> None:
+    """Reduce a universal Mach-O file to the target's part, which has a signature of its own."""
+    for part in MachO(str(file)).headers:
+        if part.header.cputype == MACH_CPUS[target.arch]:
+            file.write_bytes(file.read_bytes()[part.offset : part.offset + part.size])
+            return
 
 
 def strip_debug(file: Path) -> None:
+    """Remove an ELF file's debug information, which is a third of a bundle. Symbols stay, for profilers.
+
+    Binutils' strip handles only its own architecture, and zig has none. This one leaves every byte that is
+    loaded where it is, and rewrites only what follows the last segment.
+    """
     original = file.read_bytes()
     with file.open("rb") as content:
         elf = ELFFile(content)

@@ -12,6 +12,8 @@ BUNDLE_SYSTEM_MIN = {"linux": (2, 28), "macos": (12, 0)}
 WHEEL_SYSTEM_MIN = {"linux": (2, 17), "macos": (11, 0)}
 """The same for a wheel, as its tag says."""
 
+MACH_CPUS = {"x86_64": 0x01000007, "aarch64": 0x0100000C}
+
 
 @dataclass(frozen=True, slots=True)
 class Target:
