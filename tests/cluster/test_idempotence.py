@@ -229,6 +229,9 @@ def test_requests_to_a_replicated_partition_do_not_overlap_behind_another_reques
         stage.run_for(200)
         ids = {"producer_id": head_producer_id, "producer_epoch": 0, "base_sequence": 0}
         head = requests.produce(solo.topic_id, 0, build_batch([b"x"], timestamp=stage.clock.wall_ms(), **ids))
+        for topic in ("solo", TOPIC):  # the ids are synced on the threads that are about to hang
+            stage.services(1).logs.registry.store_topic_id(stage.partition(1, topic).log, lambda _: None)
+        stage.run_for(100)
         stage.partition(1, "solo").log.flushes._run_blocking = lambda *_: None  # its sync hangs
         assert send_together(stage, 1, [head, *numbered(stage, 8)]) == []
         assert stage.values(1) == VALUES[:1]
