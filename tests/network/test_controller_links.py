@@ -77,7 +77,9 @@ def test_a_broker_says_that_it_is_cut_off_until_it_is_back(network, tmp_path):
 
     def run(line):
         command = [sys.executable, "-m", "barnabas", *line.split(), "-b", broker.bootstrap]
-        return subprocess.run(command, capture_output=True, text=True, check=True)
+        ran = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert ran.returncode == 0, ran.stdout + ran.stderr
+        return ran
 
     def states():
         return [row["state"] for row in json.loads(run("cluster describe --output json").stdout)["brokers"]]
@@ -97,6 +99,7 @@ def test_a_broker_says_that_it_is_cut_off_until_it_is_back(network, tmp_path):
             assert "held_back_by" not in explained
             for line in "cluster describe", "explain group", "explain share g t 0":
                 assert notice in run(line).stderr
+            assert "out of sync" in run("cluster describe").stdout, "only broker 2 knows the smaller ISR"
             with network.inside(1), closing(HTTPConnection("127.0.0.1", 8080, timeout=60)) as console:
                 console.request("GET", "/")
                 assert notice in console.getresponse().read().decode()

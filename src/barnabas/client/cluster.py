@@ -151,6 +151,7 @@ class Cluster:
     ) -> None:
         self._security = security
         self._bootstrap = bootstrap
+        self._preferred: list[tuple[str, int]] = []
         self._client_id = client_id
         self._software_version = software_version
         self.timeout_s = min(timeout_s, _REQUEST_TIMEOUT_S_MAX)
@@ -192,6 +193,13 @@ class Cluster:
         other.timeout_s = min(self.timeout_s, _IMPATIENT_TIMEOUT_S)
         other.retry = self.retry if retries else Retry(0)
         return other
+
+    def prefer(self, node_id: int) -> None:
+        """From now on, try this broker first for requests that any broker can serve."""
+        address = self._addresses.get(node_id)
+        if address is not None and self._preferred != [address]:
+            self._preferred = [address]
+            self._forget_any()
 
     def drop(self, node_id: int) -> None:
         """Close the connection to a broker; the next use opens another."""
@@ -315,7 +323,7 @@ class Cluster:
     def _any_connection(self) -> Connection:
         if self._any is None:
             failures = []
-            for host, port in dict.fromkeys([*self._bootstrap, *self._addresses.values()]):
+            for host, port in dict.fromkeys([*self._preferred, *self._bootstrap, *self._addresses.values()]):
                 try:
                     self._any = self._connect_in_cluster(host, port)
                     break

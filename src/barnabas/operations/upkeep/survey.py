@@ -64,13 +64,18 @@ def survey(
 
 
 def _quorum(cluster: Cluster, brokers: Sequence[BrokerStatus]) -> Quorum | None:
-    """Ask through a broker that has contact with the controllers, and through one more if it is silent."""
+    """Ask through a broker that has contact with the controllers, and through one more if it is silent.
+
+    Later requests go to that broker. One that is cut off has old metadata, and cannot forward requests.
+    """
     for broker in [one.id for one in brokers if one.state == "active"][:2]:
         with suppress(ConnectionLostError), cluster.impatient() as quick:
             try:
-                return Quorum.of(quick.request_broker(broker, ApiKey.DESCRIBE_QUORUM, describe_quorum()))
+                response = quick.request_broker(broker, ApiKey.DESCRIBE_QUORUM, describe_quorum())
             except UnsupportedByBrokerError:
                 return None
+            cluster.prefer(broker)
+            return Quorum.of(response)
     return Quorum()
 
 
