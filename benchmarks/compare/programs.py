@@ -78,8 +78,9 @@ PROGRAMS = {
         installs=True,
         method="The catching-up case of Application traffic is repeated in a network namespace, with each"
         " congestion control as the system's default. BBR paces sends with kernel timers, also over loopback."
-        " Barnabas gives such connections reno instead, and Apache Kafka does not. The second row shows what"
-        " to expect on a system without pacing, such as one with Linux's default, CUBIC.",
+        " Barnabas gives such connections reno instead, and Apache Kafka does not. Reno shows what"
+        " to expect on a system without pacing, such as one with Linux's default, CUBIC. The result for this"
+        " machine's own congestion control is published under [Application traffic](#application-traffic).",
     ),
     "scale": Program(
         title="Scale",

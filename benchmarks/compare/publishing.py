@@ -124,7 +124,10 @@ def carried_sections(results: Results, published: str) -> dict[str, str]:
 
 
 def page(report: str) -> str:
-    """Return a run's report without what only its developers need: the targets and the scale table."""
+    """Return a run's report without what only its developers need.
+
+    That is the targets, the scale table, and the row of `pacing` that repeats a row of `headline`.
+    """
 
     def without_targets(found: re.Match[str]) -> str:
         head, _, *body = (line[2:-2].split(" | ") for line in found[0].splitlines())
@@ -132,6 +135,9 @@ def page(report: str) -> str:
         return table([[row[number] for number in kept] for row in (head, *body)]) + "\n"
 
     report = re.sub(r"(?ms)^## Scale\n.*?(?=^## )", "", report).replace(AIM, "")
+    if own := re.search(r", TCP\s+(\w+)", report):
+        pacing = rf"(?ms)^## {PROGRAMS['pacing'].title}\n.*?(?=^## |\Z)"
+        report = re.sub(pacing, lambda found: re.sub(rf"(?mi)^\| {own[1]}\b.*\n", "", found[0]), report)
     return re.sub(r"(?m)(^\| .* \|\n)+", without_targets, report)
 
 

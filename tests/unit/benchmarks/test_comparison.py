@@ -279,6 +279,20 @@ def test_publishing_one_table_leaves_the_others_as_they_are(tmp_path, results):
         publish_tables(results, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("own", "published"), [("bbr", ["Reno"]), ("reno", ["BBR"]), ("cubic", ["BBR", "Reno"])]
+)
+def test_the_page_has_one_figure_for_catching_up_and_the_report_has_all(tmp_path, results, own, published):
+    (tmp_path / "docs").mkdir()
+    shutil.copy(ROOT / "README.md", tmp_path)
+    results.add(about={"Hardware": f"2 x CPU, ext4, TCP {own}"})
+    rows = "| Case | Rate |\n| --- | --- |\n| BBR, which paces | 1 |\n| Reno | 2 |"
+    results.add(workload="pacing", output=rows)
+    publish(results, tmp_path)
+    assert re.findall(r"(?m)^\| (BBR|Reno)", (tmp_path / "docs" / "benchmarks.md").read_text()) == published
+    assert rows in render(results)
+
+
 def test_every_published_table_says_which_brokers_sync():
     sections = (ROOT / "docs" / "benchmarks.md").read_text().split("\n## ")[1:-1]
     labels = {workload.title: workload.syncs for workload in (WORKLOADS | PROGRAMS).values()}
