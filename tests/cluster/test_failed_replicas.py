@@ -231,7 +231,7 @@ def test_a_late_sync_does_not_write_the_old_topic_id_into_a_recreated_topics_log
     with Stage() as stage:
         stage.create([(2, 1, 3)])
         registry, waiting = stage.services(1).logs.registry, []
-        held_writes = {registry.directories[0]: SharedWork(lambda *call: waiting.append(call))}
+        held_writes = {registry.directories[0]: SharedWork(lambda _, *call: waiting.append(call))}
         with mock.patch.object(registry, "_topic_id_writes", held_writes):
             stage.produce(b"old", to=2, acks=1)
             stage.run_until(lambda: waiting)

@@ -294,7 +294,7 @@ class LogRegistry:
                 changed.finish_flush(work, error)
             then(None)
 
-        self.group_commit.run_job(changed.directory, work.run, done)
+        self.group_commit.run_job(changed.directory, changed, work.run, done)
 
     def store_topic_id(self, new: Log, then: Callable[[None], None]) -> None:
         """Make a log's partition.metadata durable on a sync thread, then call back, even after an error.

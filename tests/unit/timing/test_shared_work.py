@@ -7,7 +7,7 @@ from barnabas.timing.steps import wait_for
 
 
 def test_a_callback_that_raises_leaves_no_later_caller_waiting():
-    shared, resumes, called = SharedWork(None), [], []
+    shared, resumes, called = SharedWork(lambda *_: None), [], []
 
     def work():
         yield from wait_for(resumes.append)

@@ -45,7 +45,7 @@ class LogCheckpoints:
         self._directories = directories
         self._logs = logs
         self.writes = CheckpointWrites(run_blocking)
-        self._epoch_writes = SharedWork(run_blocking)
+        self._epoch_writes: SharedWork[Log] = SharedWork(lambda _, work, done: run_blocking(work, done))
         self._awaited_starts: dict[str, list[Callable[[None], None]]] = {}  # callbacks, by directory
         self.unopened_starts: dict[str, dict[TopicPartition, int | None]] = {
             directory.path: {} for directory in directories

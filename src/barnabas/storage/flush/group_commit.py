@@ -213,9 +213,9 @@ class GroupCommit:
 
     # Jobs
 
-    def run_job(self, directory: LogDirectory, work: Work, done: Done) -> None:
+    def run_job(self, directory: LogDirectory, log: Log, work: Work, done: Done) -> None:
         """Run a `Job` on one of a directory's threads, then `done` on the loop with its OSError, or None."""
-        self._queue_of(directory).add_job(Job(work, done))
+        self._queue_of(directory).add_job(log.topic, Job(work, done))
         self._schedule()
 
     def _job_ended(self, queue: SyncQueue, plan: Plan, job: Job, error: OSError | None) -> None:

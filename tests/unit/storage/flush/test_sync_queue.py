@@ -27,10 +27,10 @@ class Disk:
         self.due.update(logs)
         self._begin(self.queue.offer({log: [writer] for log in logs}))
 
-    def prepare(self, number):
-        jobs = [Job(None, None) for _ in range(number)]
+    def prepare(self, number, topic="new"):
+        jobs = [Job(object(), None) for _ in range(number)]
         for job in jobs:
-            self.queue.add_job(job)
+            self.queue.add_job(topic, job)
         self._begin()
         return jobs
 
@@ -94,13 +94,37 @@ def test_a_writer_does_not_wait_for_the_jobs_of_a_new_topic(threads, width, sync
     assert disk.wait_us("other", logs(width)) <= syncs * 10_000
 
 
-@pytest.mark.parametrize(("wide_writers", "syncs"), [(0, 10), (1, 21), (3, 41)])
-def test_jobs_get_the_share_of_one_writer(wide_writers, syncs):
+@pytest.mark.parametrize(("wide_writers", "syncs"), [(0, 10), (1, 21), (64, 21)])
+def test_jobs_get_half_of_the_threads_beside_any_number_of_writers(wide_writers, syncs):
     disk = Disk(10_000)
     for writer in range(wide_writers):
         disk.write(f"wide {writer}", logs(1000))
     jobs = disk.prepare(80)
     disk.run(syncs * 10_000)
+    assert all(job in disk.synced_at for job in jobs)
+
+
+@pytest.mark.parametrize(("threads", "syncs"), [(10, 2), (1, 5)])
+def test_a_small_new_topic_does_not_wait_for_the_jobs_of_a_large_one(threads, syncs):
+    disk = Disk(10_000, threads)
+    for writer in range(64):
+        disk.write(f"busy {writer}", logs(100))
+    disk.prepare(600, "large")
+    disk.run(35_000)
+    (job,) = disk.prepare(1, "small")
+    disk.run(35_000 + syncs * 10_000)
+    assert job in disk.synced_at
+
+
+@pytest.mark.parametrize("jobs_before", [0, 1])
+def test_a_job_takes_the_turn_of_a_log_that_is_no_longer_due(jobs_before):
+    disk = Disk(10_000, threads=1)
+    disk.prepare(jobs_before)
+    disk.write("first", logs(1))
+    disk.write("second", gone := logs(1))
+    disk.due.difference_update(gone)
+    jobs = disk.prepare(2)
+    disk.run()
     assert all(job in disk.synced_at for job in jobs)
 
 
