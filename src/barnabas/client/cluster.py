@@ -151,7 +151,6 @@ class Cluster:
     ) -> None:
         self._security = security
         self._bootstrap = bootstrap
-        self._preferred: list[tuple[str, int]] = []
         self._client_id = client_id
         self._software_version = software_version
         self.timeout_s = min(timeout_s, _REQUEST_TIMEOUT_S_MAX)
@@ -194,12 +193,12 @@ class Cluster:
         other.retry = self.retry if retries else Retry(0)
         return other
 
-    def prefer(self, node_id: int) -> None:
-        """From now on, try this broker first for requests that any broker can serve."""
-        address = self._addresses.get(node_id)
-        if address is not None and self._preferred != [address]:
-            self._preferred = [address]
-            self._forget_any()
+    def switch_to(self, node_id: int) -> None:
+        """Send the requests that any broker can serve to this one, until one of them fails."""
+        connection = self.connection(node_id)
+        del self._connections[node_id]
+        self._forget_any()
+        self._any = connection
 
     def drop(self, node_id: int) -> None:
         """Close the connection to a broker; the next use opens another."""
@@ -323,7 +322,7 @@ class Cluster:
     def _any_connection(self) -> Connection:
         if self._any is None:
             failures = []
-            for host, port in dict.fromkeys([*self._preferred, *self._bootstrap, *self._addresses.values()]):
+            for host, port in dict.fromkeys([*self._bootstrap, *self._addresses.values()]):
                 try:
                     self._any = self._connect_in_cluster(host, port)
                     break

@@ -66,17 +66,26 @@ def survey(
 def _quorum(cluster: Cluster, brokers: Sequence[BrokerStatus]) -> Quorum | None:
     """Ask through a broker that has contact with the controllers, and through one more if it is silent.
 
-    Later requests go to that broker. One that is cut off has old metadata, and cannot forward requests.
+    If the client's own broker is cut off, it has old metadata and cannot forward requests. Later requests
+    then go to the broker that responded.
     """
     for broker in [one.id for one in brokers if one.state == "active"][:2]:
         with suppress(ConnectionLostError), cluster.impatient() as quick:
             try:
-                response = quick.request_broker(broker, ApiKey.DESCRIBE_QUORUM, describe_quorum())
+                quorum = Quorum.of(quick.request_broker(broker, ApiKey.DESCRIBE_QUORUM, describe_quorum()))
             except UnsupportedByBrokerError:
                 return None
-            cluster.prefer(broker)
-            return Quorum.of(response)
+            if quorum is not None and quorum.leader >= 0 and len(brokers) > 1 and _is_cut_off(quick):
+                cluster.switch_to(broker)
+            return quorum
     return Quorum()
+
+
+def _is_cut_off(quick: Cluster) -> bool:
+    try:
+        return Quorum.of(quick.request_any(ApiKey.DESCRIBE_QUORUM, describe_quorum())) == Quorum()
+    except ConnectionLostError:
+        return True
 
 
 def topic_rules(cluster: Cluster, topics: Sequence[str]) -> dict[str, TopicRules | None]:
