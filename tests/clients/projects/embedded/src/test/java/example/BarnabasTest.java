@@ -1,10 +1,16 @@
 package example;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import barnabas.junit.Barnabas;
 import barnabas.junit.EmbeddedKafka;
 import barnabas.junit.TestBroker;
+import java.util.Map;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.errors.RecordTooLargeException;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Nested;
@@ -38,7 +44,14 @@ class BarnabasTest {
 class ProviderTest {
   @Test
   void theBrokerResolvesTheReferencesOfAProvider(EmbeddedKafkaBroker broker) throws Exception {
-    assertThat(Application.config(broker, "message.max.bytes")).isEqualTo("500000");
+    // DescribeConfigs hides a provider's value, so only its effect shows it.
+    assertThat(Application.config(broker, "message.max.bytes")).isNull();
+    Map<String, Object> settings = Map.of("bootstrap.servers", broker.getBrokersAsString());
+    try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+      producer.send(new ProducerRecord<>("sizes", new byte[499_000])).get();
+      assertThatThrownBy(() -> producer.send(new ProducerRecord<>("sizes", new byte[500_000])).get())
+          .hasCauseInstanceOf(RecordTooLargeException.class);
+    }
   }
 }
 
