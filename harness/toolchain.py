@@ -414,6 +414,7 @@ def built_librdkafka_tests(node_folder: Path) -> Path:
         "--disable-gssapi",
         "--disable-ssl",
         "--disable-optimization",
+        "--CXXFLAGS=-Wno-template-body",  # or GCC 15 and later reject an unused template of RapidJSON 1.1
     ]
     digest = hashlib.sha256(f"{sources}{configure}".encode()).hexdigest()[:12]
     target = cache_dir() / f"librdkafka-tests-{digest}"
