@@ -294,11 +294,14 @@ def test_an_error_cancels_no_move_that_had_begun_before(grown):
     assert partitions(grown)[0].adding_replicas
 
 
-def test_a_move_that_cannot_be_cancelled_keeps_its_throttle(grown):
+@pytest.mark.parametrize("options", [(), ("--throttle", 0)])
+def test_a_move_that_cannot_be_cancelled_keeps_its_throttle(grown, options):
     leave_a_move(grown)
+    client = denying(ApiKey.ALTER_PARTITION_REASSIGNMENTS)
     with pytest.raises(BrokerError):
-        run(grown, "balance", "--cancel", "--execute", client=denying(ApiKey.ALTER_PARTITION_REASSIGNMENTS))
-    grown.run_for(200)
+        run(grown, "balance", "--cancel", "--execute", *options, client=client)
+    grown.run_for(3000)
+    assert grown.image.config(ConfigResourceType.BROKER, "")["leader.replication.throttled.rate"] == "10000"
     assert partitions(grown)[0].adding_replicas
     assert len(grown.image.config(ConfigResourceType.TOPIC, TOPIC)) == 2
     assert sum(name.endswith(".rate") for name in throttles(grown)) == 2

@@ -130,7 +130,7 @@ class Execution:
         ongoing = self._ongoing()
         left = {key: one for key, one in ongoing.items() if only_own and self._plan.ongoing.get(key) == one}
         reassign(self._cluster, dict.fromkeys(ongoing.keys() - left.keys()))
-        self._throttles.limit(left)
+        self._throttles.keep_only(left)
         return len(left)
 
     def _ongoing(self) -> dict[TopicPartition, Ongoing]:

@@ -52,10 +52,17 @@ class Throttles:
 
         The rate is there only while a list is, so that the lists show all that an interrupted run has left.
         """
-        wanted = _lists_of(moving if self._rate else {}, self._foreign)
+        self._store(_lists_of(moving if self._rate else {}, self._foreign), self._rate)
+
+    def keep_only(self, moving: Mapping[TopicPartition, Ongoing]) -> None:
+        """Remove the throttle of all other partitions. These keep the rate that they have, if any."""
+        lists = _lists_of(moving, self._foreign)
+        self._store({topic: lists[topic] for topic in lists if topic in self._lists}, self._stored_rate)
+
+    def _store(self, wanted: Mapping[str, tuple[str, str]], rate: str) -> None:
         for topic, lists in wanted.items():
             self._store_lists(topic, lists)
-        if not self.keeps_rate and (rate := self._rate * bool(wanted)) != self._stored_rate:
+        if not self.keeps_rate and (rate := rate * bool(wanted)) != self._stored_rate:
             self._stored_rate = _UNKNOWN
             _alter(self._cluster, _ALL_BROKERS, dict.fromkeys(_RATES, rate))
             self._stored_rate = rate
