@@ -22,8 +22,12 @@ _UNUSED_STDLIB = shutil.ignore_patterns(
     "turtle*", "tkinter", "_tkinter.*", "curses", "_curses*", "readline.*",
     "_pyrepl", "dbm", "_dbm.*", "_uuid.*", "_test*", "_ctypes_test.*", "xx*", "_xx*",
     "zstd", "_zstd.*", "_remote_debugging.*", "_wmi.pyd", "winsound.pyd", "*.ico", "*.pdb",
+    "instrumented",
 )  # fmt: skip
-"""`platform` has a fallback for `_wmi`, whose queries can hang, and abort under Wine."""
+"""`platform` has a fallback for `_wmi`, whose queries can hang, and abort under Wine.
+
+`instrumented` holds copies of Windows modules that were left over from Python's own profiling build.
+"""
 
 _LINKED_NAME = re.compile(
     r"lib(?!sqlite|python)[a-z0-9]+(\.so\.\d+|\.\d+\.dylib)|libbz2\.(so\.1\.0|dylib)|libsqlite3\.(so\.0|dylib)"
