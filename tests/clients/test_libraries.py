@@ -158,7 +158,7 @@ def test_junit_reruns_each_kind_of_test_and_reports_those_that_cannot_be_repeate
     shutil.copy(java / "pom.xml", folder)
     options = "-Dbarnabas.explore.timeout=20 -Dbarnabas.explore.fork=false"
     output = clone.shell(f"mvn -B test -Dbarnabas.explore {options}", folder, code=1)
-    assert "Tests run: 7, Failures: 0, Errors: 1" in output, output  # a failed class counts as an error
+    assert "Tests run: 7, Failures: 1, Errors: 0" in output, output  # the class fails once for both tests
     assert set(re.findall(r"RerunsTest\.(\w+): The test fails when", output)) == {"counts", "hangs"}
     assert output.count("not explored: it sent no request that a fault") == 3
     for text in "barnabas run --explore", "expected: <1> but was: <2>", "it did not finish within":
