@@ -270,7 +270,9 @@ class OpeningLog:
             result = self._result(start, end)
             if damage_marks.DAMAGED_FILE in (self._names or ()) or self._missing_start:
                 self._recall_damage(result.log)
-            has_risen = start > evidence.deleted_to and (self.keeps_start or verdict.lost_from is not None)
+            # The `.deleted` files that explain a start are soon unlinked, after a sync of the note.
+            is_explained = self.keeps_start or verdict.lost_from is not None or evidence.was_deleting
+            has_risen = start > evidence.deleted_to and is_explained
             is_unnoted = start > (first or 0) and start != evidence.kept_start
             is_foreign = is_unnoted and evidence.kept_start is not None and not evidence.is_own_checkpoint
             if has_risen or self.has_lowered_start or is_foreign or (is_unnoted and evidence.clean):
