@@ -94,7 +94,7 @@ def test_it_has_sender_threads_and_detects_cold_reads(bundle, tmp_path):
         sys.path.append(sys.argv[1])
         import pytest
         pytest.main(["--noconftest", "--disable-plugin-autoload", "-ppytest_timeout", "-pno:cacheprovider",
-                     "tests/net/test_bulk_send.py"])
+                     "-pno:debugging", "tests/net/test_bulk_send.py"])  # a bundle cannot import pdb
     """
     printed = python_of(bundle, program, sysconfig.get_path("purelib"), tmp_path / "log", bundle, cwd=ROOT)
     assert "written: bytearray(b'\\x00') True\nevicted: True\n" in printed
