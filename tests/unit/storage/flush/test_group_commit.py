@@ -78,6 +78,27 @@ def test_a_record_that_was_synced_just_before_a_kill_is_not_taken_for_a_torn_end
     assert "wrong checksum" in machine.manager.registry.damaged.reasons()["t", 0]
 
 
+def test_a_deletion_that_was_never_noted_is_not_taken_for_a_loss_after_a_second_crash() -> None:
+    machine = GroupCommitHarness(run=1, file_delete_delay_ms=0)
+    log = machine.log(batches=5)
+    end_all(machine.syncs)
+    machine.run_periodic_tasks()
+    end_all(machine.others)
+    machine.checkpoint()  # or startup would sync the log, and note its start with that
+    note = machine.disk.open(f"{log.path}/.barnabas-synced")
+    before = note.read_at(0, note.size())
+    log.advance_log_start(3)
+    note.write_at(0, [before])  # a power failure keeps the renames, but not the new note
+    machine.others.clear()
+    for run in (2, 3):
+        machine.disk.crash(random.Random(0), keep_all=True)
+        machine.start(run)
+        machine.run_periodic_tasks()
+        end_all(machine.others)
+        assert machine.log().log_start_offset == 3
+        assert not [name for name in machine.disk.list_dir(log.path) if name.endswith((".deleted", "-start"))]
+
+
 def test_a_roll_at_an_uncheckpointed_recovery_point_lowers_that_point_instead_of_syncing() -> None:
     machine = GroupCommitHarness()
     log = machine.log(batches=3)
