@@ -14,12 +14,10 @@ import pytest
 
 from harness import toolchain
 from tests.support.release import ROOT, VERSION, build, smoke
-from tools.release.conda import BUNDLED_PYTHON
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.xdist_group("release")]
 
 PLATFORMS = ["linux-x86_64", "linux-aarch64", "macos-x86_64", "macos-aarch64", "windows-x86_64"]
-CACHE_TAG = f"cpython-{BUNDLED_PYTHON.replace('.', '')}"
 WHEEL_TAGS = [
     "manylinux2014_x86_64.manylinux_2_17_x86_64", "manylinux2014_aarch64.manylinux_2_17_aarch64",
     "musllinux_1_2_x86_64", "musllinux_1_2_aarch64", "macosx_11_0_x86_64", "macosx_11_0_arm64", "win_amd64",
@@ -85,7 +83,7 @@ def test_each_bundle_is_a_plain_archive_with_bytecode_and_licences(dist, platfor
     if is_windows:  # whose paths have at most 259 characters; the manual leaves 130 to the user
         assert max(len(f"/{name}") for name in files) <= 259 - 130
     for source in (name for name in files if name.suffix == ".py"):
-        at = files[source.parent / "__pycache__" / f"{source.stem}.{CACHE_TAG}.pyc"].offset_data
+        at = files[source.parent / "__pycache__" / f"{source.stem}.cpython-314.pyc"].offset_data
         assert raw[at + 4 : at + 8] == b"\1\0\0\0", f"the bytecode of {source} is checked against its source"
 
     inside = {name.relative_to("licenses") for name in files if name.parts[0] == "licenses"}
