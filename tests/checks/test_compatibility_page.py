@@ -3,6 +3,9 @@
 import json
 import re
 from pathlib import Path
+from xml.etree.ElementTree import Element
+
+from tools.generate.clients import groups_of
 
 ROOT = Path(__file__).resolve().parents[2]
 INTEROP = ROOT / "tests" / "interop"
@@ -48,6 +51,15 @@ def test_the_clients_page_lists_kafkas_tools_and_redpanda_console() -> None:
     for tool in ("kafka-topics", "kafka-console-producer", "kafka-log-dirs", "kafka-consumer-groups"):
         assert tool in PAGE, "run python -m tools.generate.clients"
     assert "Redpanda Console" in PAGE
+
+
+def test_the_groups_table_takes_its_four_columns_from_the_group_tests_and_ignores_the_others() -> None:
+    names = re.findall(r"^def (test_\w+)", (INTEROP / "test_groups.py").read_text(), re.MULTILINE)
+    cases = [f"{name}[{'consumer' if 'java' in name else 'sarama'}]" for name in names]
+    named = {"java": "Java", "sarama": "sarama"}
+    table = groups_of([("test_groups", Element("testcase", name=name)) for name in cases], named)
+    assert "| sarama | classic | yes | yes | yes | yes |" in table
+    assert "| Java | consumer (KIP-848) | - | - | - | yes |" in table
 
 
 def test_every_client_row_except_kcats_mentions_admin() -> None:

@@ -19,6 +19,7 @@ SUBJECTS = {
     "tests/unit/test_all_areas.py": "tools.release",
     "tests/unit/test_example_versions.py": "tools.release",
     "tests/server/test_experiments.py": "tools.demo",
+    "tests/checks/test_compatibility_page.py": "tools.generate",
     "tests/unit/test_broker_files.py": "tools.generate",
     "tests/unit/cli/test_commands.py": "tools.generate",
     "tests/unit/config/test_configs.py": "tools.generate",

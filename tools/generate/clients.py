@@ -105,6 +105,8 @@ GROUP_TESTS = {
 }
 """Test of test_groups.py -> column."""
 
+JAVA_FIRST_RECORD = "test_a_new_java_groups_first_record_arrives_within_a_second_in_one_of_four_tries"
+
 TOOLS_HEAD = """
 ## Apache Kafka 4.4's tools
 
@@ -386,7 +388,7 @@ def groups_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, str
             continue
         if parts[1] in GROUP_TESTS:
             did.setdefault(parts[2], set()).add(GROUP_TESTS[parts[1]])
-        else:
+        elif parts[1] == JAVA_FIRST_RECORD:
             kind = {"classic": "java", "consumer": "java-848"}[parts[2]]
             did.setdefault(kind, set()).add("first record")
     lines = []
