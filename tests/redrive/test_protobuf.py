@@ -157,6 +157,12 @@ def test_a_file_that_is_not_text_is_skipped_with_its_line(tmp_path, encoding, li
         LocalMessages([tmp_path / "cafe.proto"])
 
 
+def test_a_syntax_error_names_the_line_that_is_not_text(tmp_path):
+    folder_of(tmp_path, {"a.proto": b'syntax = "proto3";\nmessage A { Gr\xf6\xdfe a = 1; }'})
+    with pytest.raises(ValueError, match=r'"Gr\?e" is not defined.*line 2 is not UTF-8 text'):
+        LocalMessages([tmp_path / "a.proto"])
+
+
 def test_linked_folders_are_read_once(tmp_path):
     folder_of(
         tmp_path, {"v1/order.proto": FILES["shop/order.proto"], "v2/money.proto": FILES["common/money.proto"]}

@@ -202,3 +202,22 @@ def test_no_comment_starts_inside_a_string(tmp_path, name, text):
     (tmp_path / name).write_bytes(text)
     with pytest.raises(ERRORS, match="line 2 is not UTF-8"):
         FILES[name][1](tmp_path / name)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "problem"),
+    [
+        ("seed.toml", b"[users]\nann = \x93hunter2\x94", "line 2 is not UTF-8 text; save the file as UTF-8$"),
+        ("barnabas.toml", b'[explore]\nreport = "C:\\\xdcbung"', "line 2 is not UTF-8"),
+        ("jaas.conf", b"A {\nM\xa0required password=hunter2; };", "line 2 is not UTF-8"),
+        ("seed.toml", b"# caf\xe9\n[users\n", r"at line 2, column 7\); line 1 is not UTF-8"),
+        ("seed.toml", b"\xe9\n" * 1000, r"line 1 is not UTF-8 .*lines: 2, 3, 4, 5, 6, \.\.\.\)$"),
+        ("seed.toml", "# café\n[users\n".encode(), r"at line 2, column 7\)$"),
+    ],
+    ids=range(6),
+)
+def test_a_syntax_error_names_the_lines_that_are_not_utf_8(tmp_path, name, text, problem):
+    (tmp_path / name).write_bytes(text)
+    with pytest.raises(ERRORS, match=problem) as caught:
+        FILES[name][1](tmp_path / name)
+    assert "hunter2" not in str(caught.value)

@@ -11,6 +11,8 @@ import webencodings
 # UTF-32, and UTF-16 without a byte order mark, decode to text that is full of NULs.
 _NOT_TEXT: Final = "[\0\udc80-\udcff]"
 _MARK: Final = "NotUtf8InLine"
+_MARKS: Final = f"{_MARK}([0-9]+)x"
+_LINES_SHOWN_MAX: Final = 5
 
 
 class NotTextError(ValueError):
@@ -66,9 +68,24 @@ def marked_text(text: str) -> str:
 
 def check_parsed[Values](values: Values) -> Values:
     """Return what a parser made of `marked_text`, or raise NotTextError if its repr has a mark."""
-    if lines := re.findall(f"{_MARK}([0-9]+)x", repr(values)):
+    if lines := re.findall(_MARKS, repr(values)):
         raise NotTextError(min(map(int, lines)))
     return values
+
+
+def explain_syntax_error(error: str, marked: str) -> str:
+    """Return a parser's error for `marked_text`, and name the lines that are not UTF-8.
+
+    Such a line may be the cause or only a comment, so the parser's error stays.
+    """
+    if not (lines := re.findall(_MARKS, marked)):
+        return error
+    first, *others = dict.fromkeys(lines)
+    explained = f"{re.sub(_MARKS, '?', error)}; {NotTextError(int(first))}"
+    if not others:
+        return explained
+    more = ", ..." if len(others) > _LINES_SHOWN_MAX else ""
+    return f"{explained} (other such lines: {', '.join(others[:_LINES_SHOWN_MAX])}{more})"
 
 
 def _last_line(text: str) -> int:

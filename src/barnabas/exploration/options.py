@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
@@ -11,7 +10,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from barnabas.base.text import check_parsed, marked_text
+from barnabas.base.toml_text import parse_toml
 from barnabas.config.sources import read_text_file
 from barnabas.exploration.judging.roles import parse_roles
 from barnabas.exploration.planning.plan import Scope, parse_kinds
@@ -116,7 +115,7 @@ def _table_of(path: Path) -> dict[str, Any] | None:
 
     Return None if the file has no table for them.
     """
-    table: Any = check_parsed(tomllib.loads(marked_text(read_text_file(str(path)))))
+    table: Any = parse_toml(read_text_file(str(path)))
     if path.name == "barnabas.toml":
         arguments.fields("the file", table, _FILES[path.name])
     else:

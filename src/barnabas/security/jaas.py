@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from barnabas.base.text import NotTextError, check_parsed, marked_text
+from barnabas.base.text import NotTextError, check_parsed, explain_syntax_error, marked_text
 from barnabas.config.definitions import BROKER
 from barnabas.config.java_options import expand_properties
 from barnabas.config.sources import SettingsError, read_file, read_text_file
@@ -157,7 +157,8 @@ class _Parser:
         return value
 
     def error(self, what: str) -> SecurityConfigError:
-        return SecurityConfigError(f"{self._source}: {what} at {self._line_and_column()}")
+        error = f"{self._source}: {what} at {self._line_and_column()}"
+        return SecurityConfigError(explain_syntax_error(error, self._text))
 
     def _line_and_column(self) -> str:
         lines = re.split("\r\n?|\n", self._text[: self._position])

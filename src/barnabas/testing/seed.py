@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import os
 import re
-import tomllib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 from typing import Any, Final
 
-from barnabas.base.text import NotTextError, check_parsed, marked_text
+from barnabas.base.text import NotTextError, without_nul
+from barnabas.base.toml_text import parse_toml
 from barnabas.client.errors import InvalidArgumentError
 from barnabas.client.partitioner import PARTITIONERS, partition_of
 from barnabas.config.sources import SettingsError, read_file, read_text_file
@@ -139,14 +139,14 @@ def _read(path: object) -> dict[str, Any]:
     if not isinstance(path, str | os.PathLike):
         arguments.wrong_type("seed", "the path of a TOML file", path)
     try:
-        content = read_file(os.fspath(path), read_text_file, marked_text)
-        return arguments.fields(str(path), check_parsed(tomllib.loads(content)), ("topics", "users"))
+        table = parse_toml(read_file(os.fspath(path), read_text_file, without_nul))
     except SettingsError as error:
         raise ValueError(str(error)) from None
     except NotTextError as error:
         raise ValueError(f"cannot read {path}: {error}") from None
-    except (tomllib.TOMLDecodeError, RecursionError) as error:
+    except (ValueError, RecursionError) as error:
         raise ValueError(f"{path} is not valid TOML: {error}") from None
+    return arguments.fields(str(path), table, ("topics", "users"))
 
 
 def _topic_fields(topics: object) -> dict[str, dict[str, Any]]:

@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from barnabas.base.text import NotTextError, check_parsed, decode_escaped, marked_text
+from barnabas.base.text import NotTextError, check_parsed, decode_escaped, explain_syntax_error, marked_text
 from barnabas.operations.registry.formats import protoc
 from barnabas.operations.registry.formats.protobuf_source import declared_names, imports_of
 from barnabas.operations.registry.formats.protobuf_text import quoted
@@ -182,7 +182,7 @@ class Sources:
                 blamed = re.search(rf"(?:^| )({'|'.join(map(re.escape, shown))}):", str(error))
                 if blamed is None or len(set(self.skipped.values())) == _BROKEN_MAX:
                     raise ValueError(reason) from None
-                self._skip(group, blamed[1], reason)
+                self._skip(group, blamed[1], explain_syntax_error(reason, group.files[blamed[1]].text))
                 pending.append(group)
             else:
                 if self._skip_undecoded(group, files[:-1]):
