@@ -211,6 +211,15 @@ def test_run_and_serve_exit_with_the_expected_code_and_message(arguments, code, 
 
 
 @pytest.mark.extended
+def test_run_prints_the_log_of_a_broker_that_cannot_start_on_lines_of_its_own(tmp_path):
+    (seed := tmp_path / "seed.toml").write_text('[users]\nann = "x"\n')
+    done = run(*BARNABAS, "run", "--seed", str(seed), "--override", "super.users=User:ann", "true")
+    reason, *log = done.stdout.splitlines()
+    assert (done.returncode, reason.endswith("or remove super.users")) == (1, True), done.stdout
+    assert any("WARNING" in line for line in log)
+
+
+@pytest.mark.extended
 def test_run_hides_an_inherited_barnabas_command_config_from_its_command(tmp_path, monkeypatch):
     (file := tmp_path / "client.properties").write_text("security.protocol=SSL")
     monkeypatch.setenv("BARNABAS_COMMAND_CONFIG", str(file))

@@ -11,10 +11,10 @@ from typing import Any
 
 import click
 
+from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_FAILURE
 from barnabas.cli.options import Duration, KeyValue
-from barnabas.cli.output import print_notice, print_warning, warn_once
-from barnabas.cli.root import CommandFailed
+from barnabas.cli.output import print_error, print_notice, print_warning, warn_once
 from barnabas.cli.run_command import run_in_foreground
 from barnabas.cli.serve_options import parse_topics
 from barnabas.exploration import driver
@@ -314,8 +314,16 @@ def command(
         else:
             code = _run(runs, arguments, exploration if explore else None, injected)
     except StartupError as error:
-        raise CommandFailed(str(error)) from None
+        _print_startup_error(error)
+        code = EXIT_FAILURE
     click.get_current_context().exit(code)
+
+
+def _print_startup_error(error: StartupError) -> None:
+    reason, *log_lines = str(error).split("\n")
+    print_error(reason)
+    for line in log_lines:
+        click.echo(visible(line), err=True)
 
 
 def _check_combinations(given: Mapping[str, Any]) -> None:
