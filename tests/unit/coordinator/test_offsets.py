@@ -9,7 +9,13 @@ from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import GroupType
-from barnabas.coordinator.offsets.cleanup import EXPIRE_MORE, TOMBSTONES_MAX, expire_offsets
+from barnabas.coordinator.offsets.cleanup import (
+    EXPIRE_MORE,
+    TOMBSTONES_MAX,
+    drop_offsets_of_deleted_topics,
+    expire_offsets,
+    schedule_drop,
+)
 from barnabas.coordinator.offsets.commits import commit_offsets, commit_transactional_offsets, delete_offsets
 from barnabas.coordinator.offsets.committed import CommittedOffset, PendingOffsets
 from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets
@@ -515,6 +521,16 @@ def test_a_later_chunk_of_a_deleted_topics_offsets_keeps_a_pending_one_of_its_su
     groups.broker.pass_ms(2_000)
     assert fetched(groups) == {0: 5}
     assert groups.shard(G).offsets.deleted_topic_ids == {}
+
+
+def test_tombstones_of_deleted_topics_do_not_depend_on_the_hash_seed() -> None:
+    groups = Groups()
+    topic_ids = {f"t{number}": bytes([number + 1]) * 16 for number in range(10)}
+    for name, topic_id in topic_ids.items():
+        commit(groups, {0: 1}, topic=name, topic_id=topic_id)
+    offsets = groups.shard(G).offsets
+    schedule_drop(offsets, topic_ids)
+    assert [record.key.topic for record in drop_offsets_of_deleted_topics(offsets).records] == list(topic_ids)
 
 
 def test_deleting_a_topic_deletes_its_offsets() -> None:

@@ -196,7 +196,7 @@ def _offsets_of_deleted_topics(
     """Yield (group, topic, partition) of deleted topics' committed and pending offsets, with repeats."""
     for table in (offsets.committed, *offsets.pending.tables()):
         for group_id, topics in table.by_group.items():
-            for topic in deleted.keys() & topics.keys():
+            for topic in sorted(deleted.keys() & topics.keys()):
                 for partition, offset in topics[topic].items():
                     if offset.topic_id in deleted[topic]:
                         yield group_id, topic, partition
