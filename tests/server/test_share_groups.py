@@ -92,6 +92,13 @@ def drain(wire, member, total):
     assert offsets == list(range(total))
 
 
+def evict(broker, topic):
+    for path in broker.data_dir.glob(f"{topic}-*/*.log") if hasattr(os, "posix_fadvise") else ():
+        with path.open("rb") as file:
+            os.fsync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def cli(broker, line, code=0):
     result = CliRunner().invoke(root, [*line.split(), "-b", broker.bootstrap], catch_exceptions=False)
     assert result.exit_code == code, result.output
@@ -221,11 +228,22 @@ def test_an_acknowledgement_that_cannot_be_stored_changes_nothing(broker):
 def test_a_share_consumer_receives_all_records_of_segments_outside_the_page_cache(tmp_path, overrides):
     with BarnabasBroker(tmp_path, overrides=SMALL | overrides) as broker, connect(broker) as wire:
         member = queue(wire, "cold", 30)
-        for path in broker.data_dir.glob("cold-0/*.log") if hasattr(os, "posix_fadvise") else ():
-            with path.open("rb") as file:
-                os.fsync(file)
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        evict(broker, "cold")
         drain(wire, member, 300)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("overrides", [{}, {"fetch.verify.crc": "true"}])
+def test_one_response_has_the_records_of_many_partitions_outside_the_page_cache(tmp_path, overrides):
+    with BarnabasBroker(tmp_path, overrides=SMALL | overrides) as broker, connect(broker) as wire:
+        member, numbers = ShareRequests("cold", "worker", wire.make_topic("cold", 20)), range(20)
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=["cold"]), 4)
+        wire.ask(reset_request("cold", {"cold": dict.fromkeys(numbers, 0)}), 0)
+        assert not acquired(wire.ask(member.fetch(partitions=numbers, max_wait_ms=1000), 2))  # loads them
+        for number in numbers:
+            assert not wire.produce("cold", current_batch(10, 300), number).error_code
+        evict(broker, "cold")
+        assert take(wire, member, partitions=numbers) == [(0, 9, 1)] * 20
 
 
 @pytest.mark.extended

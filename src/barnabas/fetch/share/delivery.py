@@ -116,7 +116,7 @@ class Delivery:
         params = self._params
         records_left, used_bytes, reads = self._demand.max_records, 0, 0
         is_enough = is_last or params.min_bytes <= 1
-        for share in self._shares:
+        for number, share in enumerate(self._shares):
             if share in self._repeated:
                 continue
             try:
@@ -130,6 +130,8 @@ class Delivery:
                 result = self._acquire(share, request, records_left, used_bytes)
             except ColdReadError as cold:
                 self._cold = cold
+                if not self._results:
+                    self._add_later_loads(cold, self._shares[number:])
                 return True
             except Exception as error:
                 result = Delivered(share, _error_code(share, error))
@@ -144,6 +146,39 @@ class Delivery:
             if records_left <= 0 or used_bytes >= params.max_bytes or reads == _READS_MAX:
                 break
         return bool(self._results)
+
+    def _add_later_loads(self, cold: ColdReadError, shares: Sequence[SharePartition]) -> None:
+        """Add to the loads of the first partition those of the others that the response has room for.
+
+        Otherwise each response would end before the next partition that is not cached.
+        """
+        records_left, reads = self._demand.max_records, 0
+        for share in shares:
+            try:
+                if request := self._request(share):
+                    reads += 1
+                    end_offset = share.partition.bound(self._params.isolation).message_offset
+                    records_left -= end_offset - request.fetch_offset
+                    if share is not shares[0]:
+                        self._probe(request)
+            except ColdReadError as later:
+                cold.joined(later)
+            except ApiError, OSError:
+                pass  # the partition's own read reports it
+            if records_left <= 0 or reads == _READS_MAX:
+                return
+
+    def _probe(self, request: FetchPartition) -> None:
+        """Raise ColdReadError if acquiring a partition's next records would."""
+        request.max_bytes = min(request.max_bytes, _CHECKED_BYTES_MAX)
+        (result,), _, _ = self._fetches.reader.read(
+            self._params, (request,), attempt=self._attempt, is_first=True, counted=False
+        )
+        if result.records is not None:
+            try:
+                Batches(result.records, (), may_block=False)
+            finally:
+                result.records.release()
 
     def _request(self, share: SharePartition) -> FetchPartition | None:
         if error := share.check():
