@@ -15,6 +15,7 @@ from harness.broker import BarnabasBroker
 from harness.releases import release_program
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.backup.support import run
 from tests.cluster import requests
 from tests.damage.files_on_disk import (
     PROMPT,
@@ -101,6 +102,17 @@ def test_notes_prove_nothing_after_another_broker_has_run(data, caplog, is_offli
     output = take_from_backup(data)[1]
     assert ("add --trust-copy" in output, "gone-segment" in output) == (is_offline, False)
     assert not has_value(data, 30)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_gone", [True, False])
+def test_a_restore_names_the_segment_that_a_plain_copy_has_lost(data, is_gone):
+    copy, gap = data.parent / "backup", "the segments with offsets 30 to 59 are gone"
+    move_segments(copy / "orders-0", data.parent / "away", *[30][:is_gone])
+    code, output = doctor(data, "--restore", copy / "orders-0")
+    assert (code, gap in output) == (0, is_gone), output
+    done = run("restore", copy, data)
+    assert (done.returncode, gap in done.stderr) == (0, is_gone), done.stderr
 
 
 @pytest.mark.parametrize("accident", ["two starts fail early", "the lock file is deleted"])

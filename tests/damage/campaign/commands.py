@@ -86,7 +86,7 @@ class Commands:
             assert int(claim[2]) + 1 == backup.end, f"the backup ended at {backup.end}: {claim[0]}"
             kept = set().union(*map(records_in, site.data(1).glob(f"{PARTITION}.*-stray")))
             assert before <= kept, "the replaced log is not kept"
-            self._restored(backup, int(claim[1]), is_whole_broker=False)
+            self._restored(backup, int(claim[1]), text, is_whole_broker=False)
         else:
             self._announce(node_id, lines, may_drop="drop-batches" in options)
             self._check_taken(log, copy, text, is_trusted="--trust-copy" in options)
@@ -103,14 +103,20 @@ class Commands:
         before = records_in(self._site.log(1))
         result, _ = self._run(1, "restore", backup.folder, data, "--quiet")
         if result.exit_code == 0:
-            (replaced,) = json.loads(result.stdout)["replaced"]
+            restored = json.loads(result.stdout)
+            (replaced,) = restored["replaced"]
             assert before <= records_in(Path(replaced) / PARTITION), "the replaced log is not kept"
-            self._restored(backup, backup.start, is_whole_broker=True)
+            self._restored(backup, backup.start, str(restored["warnings"]), is_whole_broker=True)
         else:
             assert records_in(self._site.log(1)) == before, "a failed restore has changed the log"
         return Outcome(result.exit_code, result.stderr)
 
-    def _restored(self, backup, start, *, is_whole_broker):
+    def _restored(self, backup, start, text, *, is_whole_broker):
+        """Only records that the backup itself has lost may be absent, and only if the command names them."""
+        lost = backup.records - records_in(backup.folder / PARTITION)
+        for first, last in re.findall(r"segments with offsets (\d+) to (\d+) are gone", text):
+            named = {one for one in lost if int(first) <= one.offset <= int(last)}
+            backup = backup._replace(records=backup.records - named)
         lacking = {
             one.offset for one in backup.records - records_in(self._site.log(1)) if one.offset >= start
         }

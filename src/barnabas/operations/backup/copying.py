@@ -14,7 +14,7 @@ from barnabas.operations.backup.destination import Destination
 from barnabas.operations.backup.source import BackupError, Directory, Files, Source
 from barnabas.operations.offline.doctor.directory import RootReport
 from barnabas.operations.offline.doctor.examination import Examination, examine_locked
-from barnabas.operations.offline.doctor.findings import Severity
+from barnabas.operations.offline.doctor.findings import GONE_SEGMENT, Severity
 from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark, is_listable, read_mark
 from barnabas.storage.expiry_hold_file import HOLD_ALL, HOLD_FILE
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -78,7 +78,7 @@ def list_files(disk: Disk, copy: Copy) -> None:
 
 
 def verify(copies: Sequence[Copy], on_progress: OnProgress, *, advice: str) -> tuple[Examination, list[str]]:
-    """Examine the copies. Return the result, and a warning for each file that can be rebuilt.
+    """Examine the copies. Return the result, and a warning for each gap, and each file to rebuild.
 
     Raises:
         BackupError: a copy is damaged. The message ends with `advice`.
@@ -87,14 +87,18 @@ def verify(copies: Sequence[Copy], on_progress: OnProgress, *, advice: str) -> t
     examine_locked(found, jobs=1, on_progress=lambda _, done, count: on_progress("verifying", done, count))
     warnings = []
     for finding in found.all_findings():
-        if finding.severity is Severity.NOTE or os.path.basename(finding.file) == INCOMPLETE:
+        is_harmless = finding.severity is Severity.NOTE and finding.kind != GONE_SEGMENT
+        if is_harmless or os.path.basename(finding.file) == INCOMPLETE:
             continue
         text = f"{finding.file}: {finding.cause}"
         for one in copies:
             text = text.replace(f"{one.destination.path}/", "")
-        if finding.severity is not Severity.DERIVED:
+        if finding.kind == GONE_SEGMENT:
+            warnings.append(f"{text}, as an option of `barnabas doctor`")
+        elif finding.severity is Severity.DERIVED:
+            warnings.append(f"{text}; `barnabas doctor --repair lossless` rebuilds it")
+        else:
             raise BackupError(f"the copy is damaged: {text}. {advice}")
-        warnings.append(f"{text}; `barnabas doctor --repair lossless` rebuilds it")
     return found, warnings
 
 

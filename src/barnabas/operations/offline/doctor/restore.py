@@ -15,7 +15,12 @@ from barnabas.base.uuids import uuid_text
 from barnabas.operations.offline.doctor.backup_mark import compare_files, listed_files
 from barnabas.operations.offline.doctor.directory import RootReport, examine_root
 from barnabas.operations.offline.doctor.examination import Examination, missing_logs
-from barnabas.operations.offline.doctor.findings import MISSING_START, CannotRepairError, Severity
+from barnabas.operations.offline.doctor.findings import (
+    GONE_SEGMENT,
+    MISSING_START,
+    CannotRepairError,
+    Severity,
+)
 from barnabas.operations.offline.doctor.losses import Partition, give_up, may_skip
 from barnabas.operations.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.operations.offline.doctor.remote import examine_again, examine_stand_in, history_of, objects_of
@@ -97,6 +102,8 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
         last = report.written_end_offset - 1
         kept = f"offsets {start} to" if start <= last else f"the log start offset {start} past its end at"
         done.record(path, f"restored from {copy}, with {kept} {last}")
+        for gone in (one for one in report.findings if one.kind == GONE_SEGMENT):
+            done.record(path, f"the copy has a gap: {gone.cause}")
     with suppress(OSError):  # `changing` has reported it
         file_calls.give_to_directory_owners(path, since_s=0)  # the copies keep their old times
     examine_again(found, jobs=1, changed=[path])
