@@ -91,3 +91,22 @@ def test_a_lost_abort_marker_is_not_replaced_by_the_producers_next_commit(tmp_pa
     assert [one["loss"]["hidden_records"] for one in findings(data) if one["what"] == "offset-gap"] == [20]
     assert doctor(data, "--repair", "drop-batches")[0] == 0
     assert served(data) == [*range(20), *range(70, 75)]
+
+
+@pytest.mark.parametrize(
+    ("is_committed", "zeroed", "expected"),
+    [(False, [3], [4, 5]), (False, [4, 3], [5]), (False, [5, 4, 3], []), (True, [2], [0, 1, 4, 5])],
+    ids=["the marker", "and a later record", "and all later records", "the last record of a commit"],
+)
+def test_the_epoch_shows_whether_a_marker_is_lost_after_a_crash(tmp_path, is_committed, zeroed, expected):
+    data = tmp_path / "data"
+    with serving(data) as (_, wire):
+        topic_id = create(wire)
+        transaction(wire, topic_id, range(3), commit=is_committed)
+        transaction(wire, topic_id, range(4, 6), commit=True)
+    for path in (data / ".kafka_cleanshutdown", *data.glob("orders-0/*.txnindex")):
+        path.unlink()
+    for offset in zeroed:
+        zero(data, offset)
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    assert served(data) == expected

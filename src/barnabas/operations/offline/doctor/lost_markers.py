@@ -36,6 +36,8 @@ class _Doubt:
         marker_at: builds its marker for an offset: a commit if `is_proved`, and otherwise an abort.
         until: the offset of its producer's next marker, or of the next loss; None if neither follows.
         is_committed_later: that marker commits, so the records are visible unless an earlier one aborts.
+        epoch: the producer epoch of its first batch.
+        has_successor: a batch up to `until` has an epoch that only a later transaction can have.
     """
 
     producer_id: int
@@ -44,6 +46,8 @@ class _Doubt:
     marker_at: Callable[[int], bytes]
     until: int | None = None
     is_committed_later: bool = False
+    epoch: int
+    has_successor: bool = False
 
 
 class LostMarkers:
@@ -65,6 +69,7 @@ class LostMarkers:
         self.uploaded_end = 0  # each transaction that began before it has ended
         self.uploaded_aborts: Collection[AbortedTransaction] = ()
         self._open_records: dict[int, int] = {}  # by producer id
+        self._open_epochs: dict[int, int] = {}
         self._unproved: set[int] = set()  # producers whose open records span a loss with unknown aborts
         self._pending: dict[int, _Doubt] = {}
         self._doubts: dict[int, list[_Doubt]] = {}  # by the first lost offset
@@ -79,7 +84,10 @@ class LostMarkers:
     def batch(self, batch: GoodBatch) -> None:
         """Note a transactional batch."""
         header, producer_id = batch.header, batch.header.producer_id
+        if doubt := self._pending.get(producer_id):  # a marker may raise its own transaction's epoch by one
+            doubt.has_successor |= header.producer_epoch > doubt.epoch + header.is_control
         if not header.is_control:
+            self._open_epochs.setdefault(producer_id, header.producer_epoch)
             self._open_records[producer_id] = self._open_records.get(producer_id, 0) + header.records_count
             return
         with suppress(ApiError):  # another type of control record
@@ -88,6 +96,7 @@ class LostMarkers:
 
     def _ended(self, producer_id: int, offset: int, *, is_commit: bool) -> None:
         self._open_records.pop(producer_id, None)
+        self._open_epochs.pop(producer_id, None)
         self._unproved.discard(producer_id)
         if doubt := self._pending.pop(producer_id, None):
             doubt.until, doubt.is_committed_later = offset, is_commit
@@ -115,7 +124,11 @@ class LostMarkers:
             is_proved = producer_id not in self._unproved or self._is_committed_upload(producer_id)
             marker_at = self._producers.ender(producer_id, leader_epoch, commits=is_proved)
             self._pending[producer_id] = _Doubt(
-                producer_id=producer_id, records=records, is_proved=is_proved, marker_at=marker_at
+                producer_id=producer_id,
+                records=records,
+                is_proved=is_proved,
+                marker_at=marker_at,
+                epoch=self._open_epochs[producer_id],
             )
         self._doubts[loss.first_offset] = list(self._pending.values())
         return tuple(markers)
@@ -154,6 +167,8 @@ class LostMarkers:
                     for entry in read_snapshot(self._disk, file_stem(self._path, offset) + snapshots.SUFFIX):
                         if entry.producer_id == doubt.producer_id:
                             return not 0 <= entry.txn_first_offset < loss.first_offset
+        if doubt.has_successor and doubt.is_committed_later:
+            return True
         return True if doubt.until is None and self._is_committed_upload(doubt.producer_id) else None
 
     def _knows_all_aborts(self, loss: Loss) -> bool:
