@@ -160,8 +160,8 @@ def examine_partition(disk: Disk, target: PartitionToExamine) -> PartitionReport
     _check_topic_id(disk, target, report, survey)
     _check_quarantine(disk, target, report, survey.files)
     if target.topic == METADATA_TOPIC:
-        # The first flush of an epoch makes its quorum-state durable.
-        synced_to = EVERYTHING if target.unsynced_from is None else metadata_known_end(disk, target.path)
+        # The first flush of an epoch makes its quorum-state durable. A clean shutdown marker outlasts that.
+        synced_to = metadata_known_end(disk, target.path)
         last_epoch = max((epoch for epoch, start in report.epochs if start < synced_to), default=-1)
         report.add_all(check_metadata_files(disk, target.path, last_epoch))
     return report
