@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
@@ -50,6 +50,13 @@ if TYPE_CHECKING:  # imported with their first request
     )
     from barnabas.replica.replica_statistics import ReplicaManagerStatistics, WaitingStatistics
 
+APPEND_TRIES_MAX_PER_TURN: Final = 1024
+"""Waiting appends that one event loop iteration tries, each much cheaper than a fetch.
+
+It must exceed what one step of a large coordinator request appends. Otherwise a backlog grows for as long as
+that request runs, and every producer's acknowledgement queues behind it.
+"""
+
 
 class ReplicaManager:
     """Hosts a broker's partitions and purgatories; serves appends, offset lookups and DeleteRecords.
@@ -57,7 +64,8 @@ class ReplicaManager:
     All calls come from the event loop.
 
     Args:
-        wheel, call_soon, tries_max_per_turn: see `Purgatory`.
+        wheel, call_soon: see `Purgatory`.
+        tries_max_per_turn: its `tries_max` for fetches and DeleteRecords.
         image: the live metadata image, to which `apply_delta` subscribes.
         cold_reads: loads pages for lookups (F44); None makes lookups block on the disk.
         steps: spreads long work over loop iterations.
@@ -102,7 +110,7 @@ class ReplicaManager:
             call_soon=call_soon,
         )
         self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn)
-        self._produces = Purgatory("Produce", wheel, call_promptly, tries_max=tries_max_per_turn)
+        self._produces = Purgatory("Produce", wheel, call_promptly, tries_max=APPEND_TRIES_MAX_PER_TURN)
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
         purgatories = (self.fetch_purgatory, self._produces, self._deletions)
         self.grants = Grants(

@@ -5,10 +5,11 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.protocol import messages
+from barnabas.replica.fetch import FetchIsolation
 from barnabas.replica.produce import AppendOutcome, AppendPartition, AppendReason
 from barnabas.storage.log_config import LogConfig, TimestampType
 from barnabas.storage.producer_state.states import AppendOrigin
-from tests.support.replica_setup import TOPIC_ID, Broker, batch, follow, replicated
+from tests.support.replica_setup import TOPIC_ID, Broker, ask, batch, follow, replicated
 
 
 def single_outcome(outcomes: list[AppendOutcome]) -> AppendOutcome:
@@ -53,6 +54,14 @@ def test_p1_acks_all_waits_until_the_high_watermark_has_passed() -> None:
     assert outcome.results[0].base_offset == 0
     assert outcome.answered_us - outcome.parked_us == 7_000
     assert broker.partition().high_watermark == 1
+
+
+def test_one_iteration_acknowledges_more_appends_than_a_step_can_add() -> None:
+    broker = replicated()
+    waiting = [broker.append(acks=-1) for _ in range(1000)]
+    broker.fetch(ask(1000), replica_id=2, isolation=FetchIsolation.LOG_END, client_metadata=None)
+    broker.turn()
+    assert all(waiting)
 
 
 def test_p1_an_acks_all_timeout_leaves_the_records_in_the_log() -> None:
