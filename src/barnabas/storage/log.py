@@ -297,9 +297,12 @@ class Log:
         return True
 
     def report_if_removed(self, segment: LogSegment) -> bool:
-        """Record a finding if a segment's log file is gone from a log directory that is still there."""
+        """Return whether a segment's log file is gone. Report that, or the loss of the log directory."""
         if not segment.is_removed():
             return False
+        if (absence := self.directory.absence()) is not None:
+            self.directory.failed(absence, f"checking {self.directory.path}")
+            return True
         self.watch.notify()  # even if that place has a finding already
         self.report_damage(f"{segment.path(LOG_SUFFIX)} is missing", at=(segment.base_offset, 0))
         return True

@@ -328,3 +328,15 @@ def test_f43_an_idle_directory_that_vanishes_goes_offline_at_the_next_timer() ->
     scene.disk.rename("/b", "/away")
     scene.manager.handle_timer(0)
     assert [directory.path for directory in scene.failed] == ["/b"]
+
+
+@pytest.mark.posix_disk("Windows does not let a directory with an open lock file vanish")
+def test_f43_a_segment_is_not_reported_as_missing_if_its_whole_log_directory_is_replaced() -> None:
+    scene = TwoDirectories()
+    logs = [scene.manager.registry.get_or_create("t", number, TOPIC_ID, scene.config) for number in range(2)]
+    (log,) = (one for one in logs if one.directory.path == "/b")
+    scene.append(log)
+    scene.disk.rename("/b", "/away")
+    scene.disk.make_dirs("/b")
+    assert log.report_if_removed(log.segments.active)
+    assert ([directory.path for directory in scene.failed], log.damage) == (["/b"], None)
