@@ -54,20 +54,22 @@ def confirm_start(disk: Disk, directory: str, start: int) -> None:
 
     The note is synced. If it has missed the offset, as on a full disk, it is emptied instead.
     """
-    with suppress(FileNotFoundError), closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
-        kept = read_synced(disk, directory, NO_RUN)
-        if kept is None or kept.start >= start:
-            try:
-                note.sync()
-            except OSError as error:
-                if error.errno not in (errno.ENOSPC, errno.EDQUOT):
-                    raise
-            else:
+    path = f"{directory}/{SYNCED_FILE}"
+    with suppress(FileNotFoundError):
+        try:
+            kept = read_synced(disk, directory, NO_RUN)
+            if kept is None or kept.start >= start:
+                with closing(disk.open(path)) as note:
+                    note.sync()
                 return
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
         segments = (f"{directory}/{name}" for name in disk.list_dir(directory) if name.endswith(LOG_SUFFIX))
         if any(one < file_stem(directory, start) + LOG_SUFFIX for one in segments):  # or they imply the start
-            note.truncate(0)
-            note.sync()
+            with closing(disk.open(path)) as note:
+                note.truncate(0)
+                note.sync()
 
 
 def open_synced(disk: Disk, directory: str) -> DiskFile:
