@@ -16,6 +16,8 @@ _TCP_INFO: Final = Struct("=2xB13xI4xI16xI8xI8xI28xI44xI76xI")
 """Of struct tcp_info: retransmits, snd_mss, unacked, last_data_sent, last_ack_recv, rtt, total_retrans,
 min_rtt and snd_wnd. Linux has the last since 5.4."""
 
+_NO_WINDOW: Final = 0xFFFF_FFFF
+
 _NEAR_US: Final = 10_000
 
 _TIMEOUTS_MIN: Final = 3
@@ -28,7 +30,8 @@ class TcpState:
 
     Attributes:
         unacknowledged_bytes: accepted by the socket, and unsent or on their way. A reset does not change it.
-        packets_in_flight: 0 beside unacknowledged bytes if the peer's window is closed, and after a reset.
+        packets_in_flight: 0 beside unacknowledged bytes if the peer's window is closed. A packet that only
+            waits for the kernel's pacing, as under BBR, counts as one.
         timeouts: how often in a row the oldest packet was sent again.
         sent_ago_ms: since the last packet with data, which may be a retransmission.
         acknowledged_ago_ms: since the last acknowledgement, which need not be of new data.
@@ -75,9 +78,11 @@ def read_tcp_state(connected: socket.socket) -> TcpState | None:
         fastest_us,
         window,
     ) = _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\xff"))
+    unacknowledged_bytes = int.from_bytes(queued, sys.byteorder)
+    may_send = unacknowledged_bytes > 0 and packet_bytes <= window < _NO_WINDOW
     return TcpState(
-        unacknowledged_bytes=int.from_bytes(queued, sys.byteorder),
-        packets_in_flight=in_flight,
+        unacknowledged_bytes=unacknowledged_bytes,
+        packets_in_flight=in_flight or int(may_send),
         timeouts=timeouts,
         sent_ago_ms=sent_ago_ms,
         acknowledged_ago_ms=acknowledged_ago_ms,
