@@ -5,7 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from barnabas import native
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
@@ -14,6 +13,7 @@ from tests.cluster import requests
 from tests.cluster.simulated_producers import JavaProducer, LibrdkafkaProducer
 from tests.cluster.simulator import CLIENT
 from tests.cluster.stage import TOPIC, Stage
+from tests.support.python_path import without_fast_path
 
 VALUES = [b"%d" % number for number in range(20)]
 
@@ -144,7 +144,7 @@ def codes(responses):
 @pytest.fixture(params=["fast path", "Python path"])
 def stage(request, monkeypatch):
     if request.param == "Python path":
-        monkeypatch.setattr(native, "extension", None)
+        without_fast_path(monkeypatch)
     with Stage(log_flush_interval_messages=1) as stage:
         yield stage
 

@@ -4,7 +4,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from barnabas import native
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.replica.produce import AppendPartition
@@ -13,6 +12,7 @@ from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, Stage
+from tests.support.python_path import without_fast_path
 
 HELD = E.NOT_ENOUGH_REPLICAS
 LAST_SEQUENCE = 2**31 - 1
@@ -43,7 +43,7 @@ class Producer:
 @pytest.fixture(params=["fast path", "Python path"])
 def stage(request, monkeypatch):
     if request.param == "Python path":
-        monkeypatch.setattr(native, "extension", None)
+        without_fast_path(monkeypatch)
     with Stage(producer_id_expiration_ms=5000, producer_id_expiration_check_interval_ms=500) as stage:
         stage.create([(1, 2)], max_message_bytes="1000")
         stage.produce(b"used")

@@ -6,7 +6,6 @@ from contextlib import closing
 import confluent_kafka
 import pytest
 
-from barnabas import native
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.replica.partition import Partition
 from harness.threaded_broker import ThreadedBroker
@@ -16,6 +15,7 @@ from tests.cluster.stage import values_of
 from tests.interop.client import ProduceSettings
 from tests.interop.client_node import KafkajsClient
 from tests.interop.records import Record
+from tests.support.python_path import without_fast_path
 
 pytestmark = pytest.mark.interop
 
@@ -40,7 +40,7 @@ def client(request, client_named):
 @pytest.mark.parametrize("path", ["fast path", "Python path"])
 def test_a_refused_first_batch_is_not_overtaken(client, code, path, tmp_path, monkeypatch):
     if path == "Python path":
-        monkeypatch.setattr(native, "extension", None)
+        without_fast_path(monkeypatch)
     append, errors = Partition.append_as_leader, [ApiError(ErrorCode[code])]
 
     def refuse_once(*arguments, **options):

@@ -6,7 +6,6 @@ from itertools import pairwise, product
 
 import pytest
 
-from barnabas import native
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 from barnabas.system.features import IS_LINUX
@@ -14,6 +13,7 @@ from harness.batches import current_batch
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support.aging import AgingBroker
+from tests.support.python_path import without_fast_path
 
 PARTITIONS, SMALL, LARGE = 4, current_batch(1, 20_000), current_batch(1, 900_000)
 EVERYTHING = 3 * 40 * len(SMALL) + len(LARGE)
@@ -22,7 +22,7 @@ EVERYTHING = 3 * 40 * len(SMALL) + len(LARGE)
 @pytest.fixture(params=["extension", "python", "no TCP_INFO"])
 def broker(request, tmp_path, monkeypatch):
     if request.param == "python":
-        monkeypatch.setattr(native, "extension", None)
+        without_fast_path(monkeypatch)
     if request.param == "no TCP_INFO":
         monkeypatch.setattr("barnabas.net.transport.read_tcp_state", lambda _: None)
     with AgingBroker(tmp_path, "socket.send.buffer.bytes=65536") as broker, Wire(broker.port) as wire:
