@@ -3,8 +3,11 @@
 import shutil
 import socket
 import socketserver
+import subprocess
+import sys
 import threading
-from contextlib import closing, contextmanager, suppress
+import time
+from contextlib import ExitStack, closing, contextmanager, suppress
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
@@ -13,8 +16,9 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, start_together
+from harness.toolchain import TESTS
 from harness.waiting import retry
-from tests.cluster import requests
+from tests.cluster import requests, watched_consumer
 from tests.cluster.client_processes import GoProducer
 from tests.cluster.faults import TOPIC_RESOURCE, copy_running
 from tests.cluster.history import (
@@ -127,6 +131,33 @@ def test_librdkafka_stores_a_duplicate_when_a_gap_makes_it_bump_its_epoch(tmp_pa
     history.refusals.clear()
     with pytest.raises(ViolationError, match="duplicated"):
         history.check(logs, None)
+
+
+def test_a_librdkafka_consumer_deadlocks_in_repeated_outages_unless_rebootstrap_is_off(tmp_path, kind):
+    """The leader cannot be reached, and the other broker comes and goes."""
+    cluster = Cluster(tmp_path, [kind] * 2, [KAFKA])
+    other, leader = cluster.brokers.values()
+    beats = {tmp_path / f"beat-{n}": one for n, one in enumerate(["rebootstrap", "none"] * 3)}
+    processes = []
+
+    def strategies_of_the_silent():
+        assert not any(process.poll() is not None for process in processes), "a consumer crashed"
+        return {one for file, one in beats.items() if time.time() - file.stat().st_mtime > 20}
+
+    with (
+        relay(other, lambda *_: time.monotonic() % 3 > 1),
+        relay(leader, lambda *_: False),
+        cluster,
+        ExitStack() as consumers,
+    ):
+        cluster.create_topic(TOPIC, [(2,)] * watched_consumer.PARTITIONS)
+        bootstrap = other.properties["advertised.listeners"].removeprefix("PLAINTEXT://")
+        for file, strategy in beats.items():
+            command = [sys.executable, "-m", watched_consumer.__name__, bootstrap, strategy, file]
+            processes.append(consumers.enter_context(subprocess.Popen(command, cwd=TESTS.parent)))
+            consumers.callback(processes[-1].kill)
+            eventually(file.exists, "a consumer's start")
+        assert eventually(strategies_of_the_silent, "a deadlock", 600) == {"rebootstrap"}
 
 
 def test_only_apache_kafka_loses_batches_of_sarama_with_the_sequences_of_its_last_five(tmp_path, kind):

@@ -43,7 +43,7 @@ IMPATIENT = {
 IMPATIENT_PRODUCER = IMPATIENT | {"request.timeout.ms": 3000}
 MESSAGE_TIMEOUT_S = 300
 NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"}
-"""A re-bootstrap can deadlock librdkafka 2.16 (confluentinc/librdkafka#5476)."""
+"""A re-bootstrap can deadlock a consumer, on Apache Kafka too, as `test_shared_limits.py` shows."""
 
 
 def tiered_storage(directory):
@@ -127,10 +127,9 @@ class Workload:
         self._readers = [submit(self._consume, "default", NO_REBOOTSTRAP)]
         for protocol in PROTOCOLS * 2:
             config = IMPATIENT | {"group.protocol": protocol, "auto.commit.interval.ms": 500}
-            # librdkafka delivers log lines before records, so a flood of them stalls the consumer. With
-            # `broker`, each connection that a re-bootstrap retires logs until its records are consumed.
+            # librdkafka delivers log lines before records, so a flood of them stalls the consumer.
             config["debug"] = "consumer"
-            self._readers.append(submit(self._consume, protocol, config))
+            self._readers.append(submit(self._consume, protocol, config | NO_REBOOTSTRAP))
         return self
 
     def __exit__(self, _kind, error, _trace):
