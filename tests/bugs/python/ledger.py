@@ -17,6 +17,7 @@ class Ledger:
     """Handles one record at a time: write the invoice, commit."""
 
     topics = ("orders",)
+    fetch_wait_ms = 500
 
     def __init__(self, config, bug, database, stopping):
         self.config, self.bug, self.database, self.stopping = config, bug, database, stopping
@@ -26,7 +27,8 @@ class Ledger:
     def run(self):
         reset = "latest" if self.bug == "starts_at_end" else "earliest"
         group = {"group.id": "ledger", "auto.offset.reset": reset, "enable.auto.commit": False}
-        with closing(Consumer(self.config | group | {"enable.partition.eof": True})) as self.consumer:
+        fetches = {"enable.partition.eof": True, "fetch.wait.max.ms": self.fetch_wait_ms}
+        with closing(Consumer(self.config | group | fetches)) as self.consumer:
             self.consumer.subscribe(list(self.topics), on_revoke=self.on_revoke)
             while not (self.stopping.is_set() or self.is_over):
                 self.step()
@@ -90,8 +92,11 @@ class Filtering(Ledger):
 class Batching(Ledger):
     """Commits once for the records that arrive together."""
 
+    fetch_wait_ms = 20  # a partition whose offset is found later waits for the running fetch
+
     def step(self):
-        if records := self.poll(100, 0.3):
+        if records := self.poll():
+            records += self.poll(99, 0.3)
             self.handle_all(records)
             self.commit(*records[-1:] if self.bug == "last_partition" else records)
 
