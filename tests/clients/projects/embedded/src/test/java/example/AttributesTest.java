@@ -80,7 +80,12 @@ class AttributesTest {
     topics = "replicated",
     partitions = 3,
     adminTimeout = 60,
-    brokerProperties = "controlled.shutdown.enable=false")
+    brokerProperties = {
+      "controlled.shutdown.enable=false",
+      // After this time, the follower of Apache Kafka's test cluster sends UpdateRaftVoter, and dies
+      // of the response. A slow machine needs longer than the default of two seconds for this test.
+      "controller.quorum.fetch.timeout.ms=300000"
+    })
 class WithoutContextTest {
   static EmbeddedKafkaBroker first;
 
