@@ -221,7 +221,7 @@ def test_a_node_project_gets_a_kerberos_login(user, node):
 def test_a_maven_project_passes_an_oauth_test(user, java):
     folder = user.project("java", "java-oauth")
     shutil.copy(OAUTH / "OAuthTest.java", folder / "src/test/java")
-    assert "Tests run: 3, Failures: 0, Errors: 0" in user.run("mvn -B test -Dtest=OAuthTest", folder)
+    assert "Tests run: 4, Failures: 0, Errors: 0" in user.run("mvn -B test -Dtest=OAuthTest", folder)
 
 
 def test_a_go_project_passes_an_oauth_test(user, go):
@@ -233,7 +233,7 @@ def test_a_go_project_passes_an_oauth_test(user, go):
 
 def test_a_node_project_passes_an_oauth_test(user, node):
     shutil.copy(OAUTH / "oauth.js", node[1])
-    assert " pass 1\n" in user.run("node --test oauth.js", node[1])
+    assert " pass 3\n" in user.run("node --test oauth.js", node[1])
 
 
 def test_maven_downloads_only_this_platforms_bundle(user, java):
