@@ -107,7 +107,7 @@ def test_p4_a_retry_whose_original_cannot_be_read_is_a_retry(
     elif fault == "cut":
         file.truncate(70)
     elif fault == "unreadable":
-        monkeypatch.setattr(type(file), "read_at", fail)
+        monkeypatch.setattr(type(file), "read_at", fail, raising=False)  # a Windows file only forwards it
     else:
         broker.partition().delete_records(3)
     assert result(send(broker, batch(ORIGINAL))) == (0, 0)
