@@ -27,8 +27,9 @@ def sendfile(out_fd, in_fd, offset, count, real=os.sendfile):
     return real(out_fd, in_fd, offset, count or os.fstat(in_fd).st_size)
 
 
-def control(fd, command, argument=0, real=fcntl.fcntl):
-    return os.fsync(fd) if command == fcntl.F_FULLFSYNC else real(fd, command, argument)
+def control(fd, command, argument=0, real=fcntl.fcntl, fsync=os.fsync):
+    """A test that wraps `os.fsync` sees each sync once, as it would on macOS."""
+    return fsync(fd) if command == fcntl.F_FULLFSYNC else real(fd, command, argument)
 
 
 def kill_group(group, number, real=os.killpg):
