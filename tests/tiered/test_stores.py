@@ -3,10 +3,12 @@
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
 
+from barnabas.system.sockets import reset_on_close
 from barnabas.tiered.layout import Manifest
 from barnabas.tiered.objects import PartitionObjects, check_store
 from barnabas.tiered.store import CloudStore, MissingObjectError, ObjectExistsError, StoreError, open_store
@@ -42,6 +44,34 @@ def test_one_of_several_exclusive_writers_wins(store):
 
     with ThreadPoolExecutor(4) as pool:
         assert b"".join(pool.map(write, [b"a", b"b", b"c", b"d"])) == store.get("a/key")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("statuses", "outcome"),
+    [
+        ([None, 200], nullcontext()),
+        ([None, None, 412], pytest.raises(ObjectExistsError)),
+        ([None] * 4, pytest.raises(StoreError, match="reset")),
+    ],
+    ids=["written", "refused", "always reset"],
+)
+def test_an_exclusive_write_is_repeated_after_a_connection_reset(s3, statuses, outcome):
+    def serve():
+        for status in statuses:
+            with listener.accept()[0] as client, client.makefile("rb") as request:
+                assert b"if-none-match: *\r\n" in list(iter(request.readline, b"\r\n"))
+                if status is None:
+                    reset_on_close(client)
+                else:
+                    client.sendall(b'HTTP/1.1 %d X\r\nETag: "1"\r\nContent-Length: 0\r\n\r\n' % status)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        listener.settimeout(30)
+        served = pool.submit(serve)
+        with outcome:
+            replace(s3, port=listener.getsockname()[1]).store("p").put("key", b"", exclusive=True)
+        served.result()
 
 
 def test_a_key_prefix_named_like_a_manifest_is_ignored(store):

@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from http.client import responses
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -25,6 +26,7 @@ from barnabas.system.extras import install_hint
 from barnabas.system.modes import closed_opener
 
 NOT_THE_STORE: Final = "a proxy or another server seems to respond in place of the store"
+_RETRIES_MAX: Final = 3
 _ENDPOINT_VARIABLES: Final = {
     "s3": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"),
     "gs": ("GOOGLE_BASE_URL",),
@@ -229,7 +231,7 @@ class CloudStore:
         proxy_options, self._proxy_note = _proxy_choice(url, options)
         client |= proxy_options
         # By default obstore retries for three minutes. Callers retry too, and report the failure meanwhile.
-        retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=10)}
+        retries: Any = {"max_retries": _RETRIES_MAX, "retry_timeout": timedelta(seconds=10)}
         with self._errors(""):
             self._store = store.from_url(url, client_options=client, retry_config=retries, **options)
             if isinstance(self._store, store.S3Store) and "endpoint" in options:
@@ -275,8 +277,19 @@ class CloudStore:
             return memoryview(self._store.get(key).bytes())
 
     def put(self, key: str, content: Buffer, *, exclusive: bool = False) -> None:
+        mode: Any = "create" if exclusive else "overwrite"
+        write = partial(self._store.put, key, content, mode=mode, use_multipart=False)
         with self._errors(key):
-            self._store.put(key, content, mode="create" if exclusive else "overwrite", use_multipart=False)
+            # MinIO closes the connection after it refuses a write, and may so reset the next request. obstore
+            # repeats any other request. A repeated write that had arrived is refused, and replaces nothing.
+            for _ in range(_RETRIES_MAX if exclusive else 0):
+                try:
+                    write()
+                    return
+                except self._exceptions.GenericError as error:
+                    if "kind: Interrupted" not in str(error):
+                        raise
+            write()
 
     def children(self, prefix: str) -> list[str]:
         if not (names := self._children(prefix)):
