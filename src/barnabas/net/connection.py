@@ -179,9 +179,12 @@ class Connection:
     def is_busy(self) -> bool:
         """Whether a request is in flight or postponed, or reading is paused. None counts as idle time.
 
-        A request in flight does not count once the peer has stopped sending.
+        A request in flight does not count once the peer has stopped sending. One that outlives its peer does
+        not count either if unread requests could hide that.
         """
         is_awaited = self.requests_in_flight > 0 and self._peer_events != 0
+        if is_awaited and self.outlives_peer and self.input_state is InputState.BLOCKED:
+            return not self.transport.may_have_closed()
         return is_awaited or self._input.is_paused or self._input.is_postponed
 
     @property

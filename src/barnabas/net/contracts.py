@@ -289,6 +289,9 @@ class Transport(Protocol):
     def cork(self, on: bool) -> None:
         """Set or clear TCP_CORK, which holds back partial packets."""
 
+    def may_have_closed(self) -> bool:
+        """Return whether the peer has closed, or unread bytes could hide that it has."""
+
     def tcp_state(self) -> TcpState | None:
         """Return what the kernel knows about the bytes sent, if it tells."""
 

@@ -18,6 +18,7 @@ from functools import cache
 from typing import cast
 
 from barnabas.net.distinguished_name import subject_of
+from barnabas.net.hidden_close import may_have_closed
 from barnabas.net.tls_usage import may_authenticate
 from barnabas.system.features import HAS_CORK
 from barnabas.system.sockets import reset_on_close
@@ -192,6 +193,9 @@ class TlsTransport:
     def cork(self, on: bool) -> None:
         if HAS_CORK:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
+
+    def may_have_closed(self) -> bool:
+        return may_have_closed(self._socket)
 
     def tcp_state(self) -> TcpState | None:
         return read_tcp_state(self._socket)

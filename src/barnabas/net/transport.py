@@ -5,6 +5,7 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
+from barnabas.net.hidden_close import may_have_closed
 from barnabas.system.features import HAS_CORK, HAS_SENDFILE, MSG_MORE, REFUSED
 from barnabas.system.file_calls import pread
 from barnabas.system.sockets import HAS_SENDMSG, reset_on_close
@@ -52,6 +53,9 @@ class PlaintextTransport:
     def cork(self, on: bool) -> None:
         if HAS_CORK:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
+
+    def may_have_closed(self) -> bool:
+        return may_have_closed(self._socket)
 
     def tcp_state(self) -> TcpState | None:
         return read_tcp_state(self._socket)

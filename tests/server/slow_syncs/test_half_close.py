@@ -78,3 +78,19 @@ def test_a_hung_sync_keeps_only_the_clients_that_still_wait_beyond_the_idle_time
     assert gone.hung_up()
     stage.disk.release()
     assert [produce_result(waiting.receive()).error_code for _ in range(count)] == [0] * count
+
+
+def test_a_hung_sync_does_not_keep_a_client_whose_close_waits_behind_a_full_buffer(stage, monkeypatch):
+    monkeypatch.setattr(Connection, "tcp_state", lambda _: None)
+    gone = send_produces(stage, 40)
+    stage.disk.wait_for_sync()
+    stage.settle()
+    gone.sock.settimeout(0.5)
+    with pytest.raises(TimeoutError):
+        gone.sock.sendall(bytes(64 << 20))
+    gone.sock.settimeout(30)
+    half_close(stage, gone)
+    for _ in range(12):
+        stage.clock.skipped_ms += 60_000
+        stage.settle()
+    assert gone.hung_up()
