@@ -18,9 +18,9 @@ from functools import cache
 from typing import cast
 
 from barnabas.net.distinguished_name import subject_of
-from barnabas.net.hidden_close import may_have_closed
 from barnabas.net.tls_usage import may_authenticate
 from barnabas.system.features import HAS_CORK
+from barnabas.system.hidden_close import may_have_closed
 from barnabas.system.sockets import reset_on_close
 from barnabas.system.tcp_state import TcpState, read_tcp_state
 

@@ -5,9 +5,9 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
-from barnabas.net.hidden_close import may_have_closed
 from barnabas.system.features import HAS_CORK, HAS_SENDFILE, MSG_MORE, REFUSED
 from barnabas.system.file_calls import pread
+from barnabas.system.hidden_close import may_have_closed
 from barnabas.system.sockets import HAS_SENDMSG, reset_on_close
 from barnabas.system.tcp_state import TcpState, read_tcp_state
 
