@@ -3,6 +3,7 @@
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.groups.admin import list_groups
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.protocol import messages as m
 from tests.support.group_host import GroupHost, HostConnection
@@ -154,6 +155,20 @@ def test_list_groups_filters_by_state_and_type_case_insensitively(host):
     assert names([], ["Classic"]) == ["offsets", "members"]
     assert names([], ["consumer"]) == []
     assert names(["Empty"], ["classic"]) == ["offsets"]
+
+
+def test_list_groups_pauses_within_a_shard_and_leaves_out_a_group_deleted_meanwhile(host):
+    for name in ("a", "b", "c"):
+        commit(host, name)
+    (shard,) = host.active_shards()
+    steps = list_groups(shard, (), ())
+    next(steps)
+    assert not ask(host, m.DeleteGroupsRequest(groups_names=["b"]), 2).results[0].error_code
+    commit(host, "d")
+    with pytest.raises(StopIteration) as ended:
+        while True:
+            next(steps)
+    assert [group.group_id for group in ended.value.value] == ["a", "c"]
 
 
 def test_list_groups_fails_while_a_shard_is_loading(host):

@@ -15,6 +15,7 @@ from barnabas.coordinator.offsets.cleanup import TOMBSTONES_MAX
 from barnabas.coordinator.offsets.group_offsets import offset_tombstone
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.protocol import messages
+from barnabas.timing.steps import Steps
 
 _DEAD: Final = ClassicGroupState.DEAD.value
 
@@ -25,8 +26,10 @@ _TOMBSTONE_BYTES_MAX = 300
 
 def list_groups(
     shard: GroupShard, states: Collection[str], types: Collection[str]
-) -> list[messages.ListGroupsResponseListedGroup]:
+) -> Steps[list[messages.ListGroupsResponseListedGroup]]:
     """Return ListGroups entries for the shard's groups that match both `states` and `types`.
+
+    A group that is created or deleted between the steps may be left out.
 
     Args:
         states, types: in lower case; empty for all.
@@ -34,7 +37,10 @@ def list_groups(
     if "not_ready" in states:  # Apache Kafka's spelling in filters
         states = {*states, "notready"}
     listed = []
-    for group in shard.groups.values():
+    for group_id in list(shard.groups):
+        yield None
+        if (group := shard.groups.get(group_id)) is None:
+            continue
         state, kind = group.state_name, str(group.type.value).lower()
         if (not states or state.lower() in states) and (not types or kind in types):
             listed.append(

@@ -40,8 +40,7 @@ def handle(
     def respond() -> Steps[None]:
         listed = []
         for shard in list(groups.active_shards()):
-            listed += list_groups(shard, states, types)
-            yield None
+            listed += yield from list_groups(shard, states, types)
         yield from context.respond_large(messages.ListGroupsResponse(groups=listed), len(listed))
 
     context.run(request, respond())
