@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from contextlib import ExitStack, closing
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer
@@ -62,6 +63,18 @@ class RestrictedBroker(BarnabasBroker):
     def assert_no_errors(self):
         log = self.log_path.read_text()
         assert not [word for word in (" ERROR ", "Traceback", "offline") if word in log], log
+
+
+@pytest.mark.skipif(not features.IS_LINUX, reason="needs prlimit and /proc")
+def test_threads_reserve_little_of_a_limited_address_space(tmp_path):
+    program = ["prlimit", f"--as={2 * 10**9}", sys.executable, "-m", "barnabas"]
+    synced = {"log.flush.interval.messages": "1"}
+    with BarnabasBroker(tmp_path, overrides=synced, program=program) as broker, Wire(broker.port) as client:
+        fill(client, "wide", 20)
+        status = dict(line.split(":") for line in Path(f"/proc/{broker.pid}/status").read_text().splitlines())
+    threads, size_kib, used_kib = (int(status[name].split()[0]) for name in ("Threads", "VmSize", "VmRSS"))
+    assert threads > 1
+    assert size_kib - used_kib < 32 * 1024 * threads
 
 
 def fill(client, topic, partitions, padding=0):

@@ -93,8 +93,9 @@ def _print_start_error(error: Exception, *, is_image: bool) -> None:
 def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall_s: float) -> int:
     gc.disable()  # imports create only long-lived objects; scanning them takes a tenth of startup
     from barnabas.server.broker import Broker, StartError
-    from barnabas.system.allocator import reuse_large_buffers
+    from barnabas.system.allocator import reuse_large_buffers, spare_limited_address_space
 
+    spare_limited_address_space()
     set_up_logging()
     settings = settings_of(options, scratch)
     if settings.is_image:
