@@ -335,6 +335,9 @@ class GroupHost:
     def active_shards(self) -> Iterator[GroupShard]:
         yield self.shard
 
+    def when_writable(self, group_id: str, then: Callable[[None], None]) -> None:
+        then(None)
+
     def write(
         self,
         group_id: str,

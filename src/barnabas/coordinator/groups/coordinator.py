@@ -133,6 +133,10 @@ class GroupCoordinator:
 
     # Requests
 
+    def when_writable(self, group_id: str, then: Callable[[None], None]) -> None:
+        """See `CoordinatorRuntime.when_writable`."""
+        self.runtime.when_writable(group_id, then)
+
     def write[Response](
         self,
         group_id: str,

@@ -164,6 +164,17 @@ class CoordinatorRuntime[ShardT: Shard]:
 
     # Requests
 
+    def when_writable(self, key: str, then: Callable[[None], None]) -> None:
+        """Call back once `write` would not wait for the topic id of a key's log. `write` reports errors."""
+        try:
+            log = self._active(self.partition_of(key)).partition.log
+        except ApiError:
+            log = None
+        if log is None or log.topic_id_durable:
+            then(None)
+        else:
+            self._replicas.logs.store_topic_id(log, then)
+
     def write[Response](
         self,
         key: str,

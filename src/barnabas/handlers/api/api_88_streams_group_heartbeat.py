@@ -14,6 +14,8 @@ Versions
 
 from __future__ import annotations
 
+from functools import partial
+
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.streams.description import with_endpoints
 from barnabas.coordinator.streams.heartbeat import HeartbeatResult, check_request, heartbeat
@@ -26,7 +28,7 @@ from barnabas.handlers.request import RequestContext
 from barnabas.handlers.services import BrokerServices
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation
-from barnabas.timing.steps import Steps
+from barnabas.timing.steps import Steps, wait_for
 
 Request = messages.StreamsGroupHeartbeatRequest
 
@@ -40,36 +42,38 @@ def handle(context: RequestContext, request: Request) -> None:
         for name in names:
             need(context, name)
     check_request(request)
-    client, version = group_client(context), context.api_version
+    context.run(request, _serve(context, request))
 
-    def written(result: HeartbeatResult) -> None:
-        if result.missing_topics:
-            context.run(request, _create_and_respond(context, result))
-        else:
-            _respond(context, result)
 
-    context.services.groups.write(
-        request.group_id,
-        lambda shard, now_ms: heartbeat(shard.streams, client, request, version, now_ms),
-        written,
-        lambda error: context.respond(error_response(request, error, version)),
+def _serve(context: RequestContext, request: Request) -> Steps[None]:
+    """One sync can release many large heartbeats or responses. As steps, they then run one at a time."""
+    groups, client, version = context.services.groups, group_client(context), context.api_version
+    yield from wait_for(partial(groups.when_writable, request.group_id))
+    result: HeartbeatResult | ApiError = yield from wait_for(
+        lambda resume: groups.write(
+            request.group_id,
+            lambda shard, now_ms: heartbeat(shard.streams, client, request, version, now_ms),
+            resume,
+            resume,
+        )
     )
+    if isinstance(result, ApiError):
+        context.respond(error_response(request, result, version))
+        return
+    if result.missing_topics:
+        yield from _create_topics(context, result)
+    if result.endpoints is None:
+        context.respond(result.response)
+    else:
+        context.respond_encoded(with_endpoints(result.response, result.endpoints, version))
 
 
-def _create_and_respond(context: RequestContext, result: HeartbeatResult) -> Steps[None]:
+def _create_topics(context: RequestContext, result: HeartbeatResult) -> Steps[None]:
     retry_ms = 2 * result.response.heartbeat_interval_ms
     failure = yield from create_internal_topics(context, result.missing_topics, retry_ms)
     for status in result.response.status or ():
         if failure and status.status_code == Status.MISSING_INTERNAL_TOPICS:
             status.status_detail += f"; {failure}"
-    _respond(context, result)
-
-
-def _respond(context: RequestContext, result: HeartbeatResult) -> None:
-    if result.endpoints is None:
-        context.respond(result.response)
-    else:
-        context.respond_encoded(with_endpoints(result.response, result.endpoints, context.api_version))
 
 
 def check_enabled(services: BrokerServices) -> None:
