@@ -165,10 +165,11 @@ def test_list_groups_pauses_within_a_shard_and_leaves_out_a_group_deleted_meanwh
     next(steps)
     assert not ask(host, m.DeleteGroupsRequest(groups_names=["b"]), 2).results[0].error_code
     commit(host, "d")
-    with pytest.raises(StopIteration) as ended:
-        while True:
-            next(steps)
-    assert [group.group_id for group in ended.value.value] == ["a", "c"]
+
+    def rest():
+        yield [group.group_id for group in (yield from steps)]
+
+    assert list(rest())[-1] == ["a", "c"]
 
 
 def test_list_groups_fails_while_a_shard_is_loading(host):
