@@ -67,6 +67,12 @@ def test_f48_every_reader_gets_the_true_records_or_an_error(tmp_path, seed):
 
 
 @pytest.mark.extended
+def test_f48_a_wrong_epoch_in_the_last_batch_of_a_segment_is_not_served(tmp_path):
+    """This seed gives such a batch an epoch that the log has later."""
+    assert run_campaign(tmp_path, 609531513, 16).outcomes["error"] > 0
+
+
+@pytest.mark.extended
 def test_the_campaign_notices_a_broker_that_trusts_everything(tmp_path, monkeypatch):
     monkeypatch.setattr(VerifiedBytes, "covers", lambda *_: True)
     with pytest.raises(AssertionError, match=r"wrong batch|cut batch is wrong"):

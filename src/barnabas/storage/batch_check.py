@@ -5,7 +5,7 @@ segment's start, or at a batch that agrees with its index entry. A wrong index t
 """
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -37,6 +37,7 @@ class CheckRequest:
         known: the position of an earlier batch, and the offset that follows the batches before it.
         indexed: index entries after `known` and up to the wanted batch, the nearest first.
         size, limit, epochs: see `Verifier`.
+        epoch_after: returns the leader epoch of the next segment's first batch, if that is known.
         is_guarded: whether the result needs a guard.
     """
 
@@ -47,6 +48,7 @@ class CheckRequest:
     size: int
     limit: int = NO_LIMIT
     epochs: Sequence[EpochEntry] = ()
+    epoch_after: Callable[[], int | None] = lambda: None
     is_guarded: bool = False
 
 
@@ -172,8 +174,8 @@ class _Check:
         if flaw is None:
             return False
         if flaw.fault is Fault.EPOCH and (head := verifier.head_at(verifier.position)):
-            following = verifier.head_at(head.position + head.size)
-            near = epoch_at(verifier.epochs, flaw.offset - 1)[0], following and following.leader_epoch
+            after = verifier.epoch_from(head.position + head.size, self._request.epoch_after)
+            near = epoch_at(verifier.epochs, flaw.offset - 1)[0], after
             if is_cache_wrong(verifier.epochs, head.base_offset, head.leader_epoch, near):
                 verifier.epochs, verifier.flaw, self._result.epochs_fit = (), None, False
                 return False

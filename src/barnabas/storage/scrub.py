@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 
 from barnabas.base.errors import ApiError
+from barnabas.storage.epoch_after import epoch_after
 from barnabas.storage.indexes.aborts_check import AbortsCheck, SegmentAborts, stored_aborts
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
@@ -57,7 +58,11 @@ class _SegmentCheck:
             limit=self.limit, epochs=tuple(source.leader_epochs.entries) if epochs_fit else (),
         )  # fmt: skip
         self.survey = Survey(
-            verifier, end_offset=self.limit, has_gaps=True, epoch_before=epoch_before(source, segment)
+            verifier,
+            end_offset=self.limit,
+            has_gaps=True,
+            epoch_before=epoch_before(source, segment),
+            epoch_after=epoch_after(source, segment),
         )
         self._batches = iter(self.survey)
         self._indexes: IndexCheck

@@ -20,6 +20,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_check import CheckRequest, CheckResult, Corruption, Place, check_batches
 from barnabas.storage.batch_scan import parse_head
+from barnabas.storage.epoch_after import epoch_after
 from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.read_trace import LogTrace
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
@@ -277,6 +278,7 @@ class BatchCheck(FileLoad):
         if log.damage is None or log.damage.epochs_fit:
             first = bisect_right(epochs, base_offset - 1, key=attrgetter("start_offset")) - 1
             self.request.epochs = epochs[max(first, 0) :]
+            self.request.epoch_after = epoch_after(log, self._segment)
 
     def is_quick(self) -> bool:
         """Whether it is small and cached."""

@@ -185,6 +185,13 @@ class Verifier:
         header = self.read(position, HEADER_BYTES) if position + HEADER_BYTES <= self.size else b""
         return parse_head(header, 0, position) if len(header) == HEADER_BYTES else None
 
+    def epoch_from(self, position: int, epoch_after: Callable[[], int | None]) -> int | None:
+        """Return the unverified leader epoch at a position, or `epoch_after()` at the end of the file."""
+        if position == self.size:
+            return epoch_after()
+        head = self.head_at(position)
+        return None if head is None else head.leader_epoch
+
     def _read_batch(self, position: int, size: int, end: int, stored_crc: int) -> memoryview | None:
         """Read a piece that begins with a whole batch, or else set `flaw`."""
         if size > _WHOLE_BYTES_MAX:

@@ -112,6 +112,14 @@ def test_a_batch_whose_epoch_contradicts_the_cache_and_its_neighbours_fails() ->
         assert f"leader epoch {epochs[number]}" in result.corruptions[0].what
 
 
+@pytest.mark.parametrize(("after", "is_corrupt"), [(2, True), (6, False), (None, False)])
+def test_the_next_segment_shows_whether_the_last_batch_or_the_cache_is_wrong(after, is_corrupt) -> None:
+    file, positions, content = with_epochs(2, 2, 2, 2, 6)
+    cache = EpochEntry(2, 0), EpochEntry(6, 100)
+    result = check(file, 0, len(content), epochs=cache, epoch_after=lambda: after)
+    assert (good_end(result), result.epochs_fit) == (positions[4 if is_corrupt else 5], is_corrupt)
+
+
 def test_a_wrong_epoch_cache_stops_no_reader() -> None:
     file, _, content = sound()
     result = check(file, 0, len(content), epochs=(EpochEntry(2, 0), EpochEntry(3, 5)))

@@ -160,6 +160,15 @@ def test_no_fault_in_a_transaction_index_changes_what_consumers_skip(seed, caplo
     assert hidden_offsets(machine.start().registry.get("t", 0)) == expected
 
 
+def test_a_later_epoch_in_the_last_batch_of_a_segment_is_a_finding():
+    _, manager, log = started()
+    log.append([batch()], leader_epoch=1)
+    first = next(iter(log.segments))
+    first.leased.file.write_at(first.size - SIZE + 12, [(1).to_bytes(4)])
+    whole_pass(manager.scrub)
+    assert (len(log.damage.findings), log.damage.epochs_fit) == (1, True)
+
+
 def test_leader_epochs_that_only_the_cache_has_wrong_are_no_finding(caplog):
     _, manager, log = started()
     log.leader_epochs.assign(1, 4)

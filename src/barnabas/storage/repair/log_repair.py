@@ -17,6 +17,7 @@ from functools import partial
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.base.retries import next_backoff
+from barnabas.storage.epoch_after import epoch_after
 from barnabas.storage.loading.evidence import with_own_evidence
 from barnabas.storage.loading.segment_check import UnsupportedLogError, scan_segment
 from barnabas.storage.log import Log
@@ -275,6 +276,7 @@ class LogRepair:
                 end_offset=limit,
                 has_gaps=ranges.is_compacted,
                 epoch_before=epoch_before(known, segment),
+                epoch_after=epoch_after(known, segment),
             )
             yield from in_thread(partial(forget_cached, ranges.disk, path, start, PIECE_BYTES))
             batches = iter(survey)

@@ -113,6 +113,7 @@ class Survey:
         has_gaps: the log may have gaps, so a batch need not follow its predecessor.
         is_deep: the records of each batch must parse too, and its leader epoch must fit without a cache.
         epoch_before: returns the leader epoch of the previous segment's last batch, if that is known.
+        epoch_after: the same for the next segment's first batch.
 
     Attributes:
         damage: a range is added before the batch that follows it, or that restores it, is yielded.
@@ -127,6 +128,7 @@ class Survey:
         has_gaps: bool,
         is_deep: bool = False,
         epoch_before: Callable[[], int | None] = lambda: None,
+        epoch_after: Callable[[], int | None] = lambda: None,
     ) -> None:
         self.verifier = verifier
         self.damage: list[Damage] = []
@@ -135,6 +137,7 @@ class Survey:
         self._has_gaps = has_gaps
         self._is_deep = is_deep
         self._epoch_before = epoch_before
+        self._epoch_after = epoch_after
         self._corrupt: Damage | None = None  # the next sound batch gives its last offset
         self._epoch: int | None = None  # of the last sound batch
 
@@ -258,9 +261,9 @@ class Survey:
 
     def _right_epoch(self, header: BatchHeader, end: int) -> Found | None:
         """Restore a leader epoch if the neighbours confirm the cache. Otherwise stop comparing with that."""
-        verifier, following = self.verifier, self.verifier.head_at(end)
+        verifier = self.verifier
         before = self._epoch if verifier.position else self._epoch_before()
-        near = before, following.leader_epoch if following else None
+        near = before, verifier.epoch_from(end, self._epoch_after)
         if is_cache_wrong(verifier.epochs, header.base_offset, header.partition_leader_epoch, near):
             verifier.epochs, self.epochs_fit = (), False
             return None
