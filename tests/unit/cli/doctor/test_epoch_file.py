@@ -96,3 +96,27 @@ def test_an_epoch_missing_from_the_checkpoint_is_a_finding_unless_it_began_in_th
     target = target_at("/t-0", clean=recovery_point is None, recovery_point=recovery_point)
     found = examine_partition(disk, target).findings
     assert [one.offset for one in found if one.kind == "batch-leader-epoch"] == wrong
+
+
+@pytest.mark.parametrize(
+    ("segments", "checkpoint", "expected"),
+    [
+        ([[2, 6], [2, 6]], "2 0\n6 3", [("batch-leader-epoch", 1)]),
+        ([[2, 6], [2, 6]], "2 0\n6 1", [("batch-leader-epoch", 2)]),
+        ([[2, 6], [6, 6]], "2 0\n6 3", [("leader-epochs", None)]),
+        ([[2, 2], [2, 6]], "2 0\n6 1", [("leader-epochs", None)]),
+        ([[2, 6], [6, 6]], "2 0\n6 1", []),
+    ],
+)
+def test_the_adjacent_segment_shows_whether_a_batch_or_the_checkpoint_has_the_wrong_epoch(
+    segments, checkpoint, expected
+):
+    disk = MemoryDisk()
+    disk.make_dirs("/t-0")
+    write_file_durably(disk, PATH, f"0\n2\n{checkpoint}\n".encode())
+    for base, epochs in zip((0, 2), segments, strict=True):
+        batches = [(bytes(batch(base_offset=base + n)), epoch) for n, epoch in enumerate(epochs)]
+        content = b"".join(one[:12] + epoch.to_bytes(4) + one[16:] for one, epoch in batches)
+        write_file_durably(disk, f"/t-0/{base:020d}.log", content)
+    found = examine_partition(disk, target_at("/t-0", clean=True)).findings
+    assert [(one.kind, one.offset) for one in found if "epoch" in one.kind] == expected

@@ -1,6 +1,6 @@
 """Turns the survey of a segment (`storage/repair/survey.py`) into findings, and checks records too."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 
@@ -48,6 +48,7 @@ class SegmentPlace:
         epochs: the leader epoch cache, as far as it is complete.
         live: a broker may be writing.
         high_watermark: as checkpointed. Consumers may have read the offsets below it.
+        epoch_before, epoch_after: return the leader epochs of the batches next to the segment, if known.
     """
 
     path: str
@@ -59,6 +60,8 @@ class SegmentPlace:
     epochs: Sequence[EpochEntry] = ()
     live: bool = False
     high_watermark: int = 0
+    epoch_before: Callable[[], int | None] = lambda: None
+    epoch_after: Callable[[], int | None] = lambda: None
 
 
 class SegmentScan:
@@ -81,7 +84,10 @@ class SegmentScan:
             limit=place.base_offset + RELATIVE_OFFSET_MAX + 1 if place.limit is None else place.limit,
             ends_at=place.recovery_point if is_last else None, may_end_in_gap=place.gaps or not is_last,
         )  # fmt: skip
-        self._survey = Survey(verifier, end_offset=place.limit, has_gaps=place.gaps, is_deep=True)
+        self._survey = Survey(
+            verifier, end_offset=place.limit, has_gaps=place.gaps, is_deep=True,
+            epoch_before=place.epoch_before, epoch_after=place.epoch_after,
+        )  # fmt: skip
 
     def __iter__(self) -> Iterator[GoodBatch]:
         for position, header, content in self._survey:

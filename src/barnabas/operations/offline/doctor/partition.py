@@ -89,7 +89,7 @@ from barnabas.storage.segment import (
 )
 from barnabas.storage.swap_files import LEFT_BY_SWAPS, SWAP_SUFFIX, is_left_by_restore
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.storage.verifier import Flaw, epoch_at
+from barnabas.storage.verifier import Flaw, Verifier, epoch_at
 from barnabas.system.disk import Disk
 
 EVERYTHING = 2**63 - 1
@@ -382,6 +382,8 @@ class _Examination:
             path=path, base_offset=base, limit=limit, gaps=target.compacted, synced_to=self._synced_to(),
             recovery_point=self._evidence.known_end, epochs=self._epochs, live=target.live,
             high_watermark=self._evidence.high_watermark,
+            epoch_before=lambda: self._epoch if self._epoch >= 0 else None,
+            epoch_after=lambda: None if limit is None else self._first_epoch(limit),
         )  # fmt: skip
         with closing(self._disk.open_readonly(path)) as file:
             scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()
@@ -609,6 +611,11 @@ class _Examination:
             f.severity is Severity.NOTE for f in report.findings
         ):
             report.add(damage("log", target.path, report.verdict.reason))
+
+    def _first_epoch(self, base: int) -> int | None:
+        """Return the unverified leader epoch of a segment's first batch."""
+        with closing(self._disk.open_readonly(file_stem(self._target.path, base) + LOG_SUFFIX)) as file:
+            return Verifier(file.read_at, file.size()).epoch_from(0, lambda: None)
 
     def _epoch_entries(self) -> Sequence[tuple[int, int]] | None:
         """Check leader-epoch-checkpoint and return its entries; None if it is missing or corrupt."""
