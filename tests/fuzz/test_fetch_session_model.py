@@ -337,7 +337,9 @@ def test_f34_f35_f36_f37_f38_fetch_sessions_match_a_naive_model_under_random_req
         both.incremental, both.full, both.change_a_log, both.answer_parked, both.make_or_delete, both.wait,
         both.continue_an_ended_one,
     )  # fmt: skip
-    for _ in range(STEPS):
+    for step in range(10 * STEPS):
+        if step >= STEPS and both.answers_with_records > STEPS / 20:  # a run can lack topics for long
+            break
         chance.choices(actions, (40, 15, 20, 15, 3, 4, 2))[0]()
         both.check_that_the_same_sessions_live()
     assert both.answers_with_records > STEPS / 20
