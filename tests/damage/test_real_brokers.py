@@ -166,6 +166,8 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
                     values.append(chance.randbytes(100_000))
                     wire.append(topic, build_batch(values[-1:], key=b"%d" % chance.randrange(5)))
             wait_until(lambda: wire.fetch("expiring", len(written["expiring"]) - 35).error_code, "retention")
+            if program in ("feb5ee0e", "aee2a7b4"):  # these serve a gap only while its topic is compacted
+                wire.ask(requests.set_config(2, "table", "cleanup.policy", "compact"), 1)
             offset = 0
             while records := wire.fetch("table", offset).records:
                 headers = [header for _, header in iter_batches(records, allow_partial_tail=True)]
@@ -174,6 +176,7 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
                 ]
                 offset = headers[-1].next_offset
             assert offset == len(written["table"])
+            wire.ask(requests.set_config(2, "table", "cleanup.policy", policy), 1)
             if chance.random() < 0.7:
                 broker.kill()
         if program is None:
