@@ -14,6 +14,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, start_together
 from harness.toolchain import TESTS
@@ -158,6 +159,37 @@ def test_a_librdkafka_consumer_deadlocks_in_repeated_outages_unless_rebootstrap_
             consumers.callback(processes[-1].kill)
             eventually(file.exists, "a consumer's start")
         assert eventually(strategies_of_the_silent, "a deadlock", 600) == {"rebootstrap"}
+
+
+def test_librdkafka_applies_an_unfinished_offset_reset_to_its_next_assignment(tmp_path, kind):
+    cluster, is_asked, is_reassigned = (
+        Cluster(tmp_path, [kind], [KAFKA]),
+        threading.Event(),
+        threading.Event(),
+    )
+    (broker,), offsets = cluster.brokers.values(), []
+
+    def delivers(request, _):
+        if int.from_bytes(request[4:6]) == ApiKey.LIST_OFFSETS:
+            is_asked.set()
+            is_reassigned.wait(60)
+        return True
+
+    with relay(broker, delivers), cluster:
+        topic_id = cluster.create_topic(TOPIC, [(1,)])
+        insist(broker, requests.produce(topic_id, 0, build_batch([b"0", b"1", b"2"])))
+        settings = {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "auto.offset.reset": "earliest"}
+        with closing(Consumer(settings)) as consumer:
+            consumer.assign([TopicPartition(TOPIC, 0, 1000)])
+            assert is_asked.wait(60)
+            consumer.unassign()
+            consumer.assign([TopicPartition(TOPIC, 0, 2)])
+            consumer.poll(1)  # the assignment takes effect on another thread
+            is_reassigned.set()
+            eventually(
+                lambda: offsets.extend(one.offset() for one in consumer.consume(9, 1)) or 0 in offsets, "0"
+            )
+    assert offsets[-3:] == [0, 1, 2]
 
 
 def test_only_apache_kafka_loses_batches_of_sarama_with_the_sequences_of_its_last_five(tmp_path, kind):
