@@ -80,16 +80,21 @@ class Copier:
         print("copied", len(batch), flush=True)
 
     def _abort(self, batch: list[Message]) -> None:
-        """Abort and go back to where the batch began."""
+        """Abort and go back to where the batch began.
+
+        With its leader epoch, an offset that a restore took away causes no offset reset. librdkafka would
+        apply that reset to its next assignment too, as tests/cluster/test_shared_limits.py shows.
+        """
         self._producer.abort_transaction(TIMEOUT_S)
-        first: dict[int, int] = {}
+        first: dict[int, TopicPartition] = {}
         for message in batch:
             partition, offset = message.partition(), message.offset()
             assert partition is not None
             assert offset is not None
-            first.setdefault(partition, offset)
-        for partition, offset in first.items():
-            self._consumer.seek(TopicPartition(self._source, partition, offset))
+            place = TopicPartition(self._source, partition, offset, leader_epoch=message.leader_epoch())
+            first.setdefault(partition, place)
+        for place in first.values():
+            self._consumer.seek(place)
 
 
 def main(bootstrap: str, group: str, source: str, target: str, abort_every: str) -> None:
