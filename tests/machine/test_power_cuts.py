@@ -10,6 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from barnabas.storage.backup_marks import INCOMPLETE
+from barnabas.storage.expiry_hold_file import HOLD_FILE
 from harness.broker import BarnabasBroker
 from harness.ports import reserved_port
 from tests.machine.cuts import Cutter
@@ -118,6 +119,7 @@ def recover(data):
     subprocess.run(["cp", "--archive", data, copy], check=True)
     if (before := barnabas("doctor", copy)).returncode:
         complaints.append(f"doctor before the startup: {before.stdout}")
+    (copy / HOLD_FILE).unlink(missing_ok=True)  # a backup's hold warns once the cleaner has work
     broker = BarnabasBroker(copy.with_name(f"{data.name}-log"), data_dir=copy, overrides=SETTINGS)
     broker.start(120)
     try:
