@@ -162,11 +162,11 @@ def test_a_librdkafka_consumer_deadlocks_in_repeated_outages_unless_rebootstrap_
 
 
 def test_librdkafka_applies_an_unfinished_offset_reset_to_its_next_assignment(tmp_path, kind):
-    cluster, is_asked, is_reassigned = (
-        Cluster(tmp_path, [kind], [KAFKA]),
-        threading.Event(),
-        threading.Event(),
-    )
+    """An exactly-once copier that was sent past the log's end then commits two copies of a record."""
+    keys = "offsets.topic.replication.factor", "transaction.state.log.replication.factor"
+    alone = dict.fromkeys((*keys, "transaction.state.log.min.isr"), "1")
+    cluster = Cluster(tmp_path, [kind], [KAFKA], overrides=alone)
+    is_asked, is_reassigned = threading.Event(), threading.Event()
     (broker,), offsets = cluster.brokers.values(), []
 
     def delivers(request, _):
@@ -175,21 +175,36 @@ def test_librdkafka_applies_an_unfinished_offset_reset_to_its_next_assignment(tm
             is_reassigned.wait(60)
         return True
 
+    def has_copied_the_start():
+        if batch := consumer.consume(9, 1):
+            producer.begin_transaction()
+            for one in batch:
+                producer.produce("copies", one.value(), partition=0)
+            positions = consumer.position(consumer.assignment())
+            producer.send_offsets_to_transaction(positions, consumer.consumer_group_metadata(), 60)
+            producer.commit_transaction(60)
+            offsets.extend(one.offset() for one in batch)
+        return 0 in offsets
+
     with relay(broker, delivers), cluster:
         topic_id = cluster.create_topic(TOPIC, [(1,)])
+        cluster.create_topic("copies", [(1,)])
         insist(broker, requests.produce(topic_id, 0, build_batch([b"0", b"1", b"2"])))
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "copier"})
+        producer.init_transactions(60)
         settings = {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "auto.offset.reset": "earliest"}
-        with closing(Consumer(settings)) as consumer:
+        with closing(Consumer(settings | {"enable.auto.commit": False})) as consumer:
             consumer.assign([TopicPartition(TOPIC, 0, 1000)])
             assert is_asked.wait(60)
             consumer.unassign()
             consumer.assign([TopicPartition(TOPIC, 0, 2)])
             consumer.poll(1)  # the assignment takes effect on another thread
             is_reassigned.set()
-            eventually(
-                lambda: offsets.extend(one.offset() for one in consumer.consume(9, 1)) or 0 in offsets, "0"
-            )
+            eventually(has_copied_the_start, "a copy of offset 0")
+            consumer.assign([TopicPartition("copies", 0, 0)])
+            copies = [one.value() for one in consumer.consume(4, 30)]
     assert offsets[-3:] == [0, 1, 2]
+    assert copies == [b"2", b"0", b"1", b"2"]
 
 
 def test_only_apache_kafka_loses_batches_of_sarama_with_the_sequences_of_its_last_five(tmp_path, kind):
