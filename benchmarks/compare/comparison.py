@@ -96,7 +96,8 @@ class Comparison:
     inherits the time that earlier ones saved, and gives up at most half of its own to make up their delay.
 
     Attributes:
-        is_timed: once a case has ROUNDS_MIN rounds, it gets no more than fit into its workload's `rounds_s`.
+        is_timed: once a case has ROUNDS_MIN rounds and precise ratios, it gets no more than fit into its
+            workload's `rounds_s`.
     """
 
     results: Results
@@ -126,9 +127,13 @@ class Comparison:
                 _advance(runs, None)
                 deadline = time.monotonic() + case_s
                 for done in range(self._rounds_of(workload)):
-                    if self.is_timed and done >= ROUNDS_MIN and time.monotonic() >= deadline:
+                    began = time.monotonic()
+                    is_extra = self.is_timed and done >= ROUNDS_MIN and began >= deadline
+                    if is_extra and self.results.is_precise(workload.metrics, workload=name, case=case):
                         break
                     _advance(runs, True)
+                    if is_extra:  # which must not shorten the warm-up of later cases
+                        self._ends_at += time.monotonic() - began
                 _advance(runs, False)
 
     def _rounds_of(self, workload: Workload) -> int:

@@ -10,7 +10,7 @@ from benchmarks.compare.programs import PROGRAMS, Program
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.targets import TARGETS
 from benchmarks.compare.workloads import WORKLOADS
-from benchmarks.tables import CONFIDENCE, ROUNDS_MIN, ratio_text, summary, table
+from benchmarks.tables import CONFIDENCE, ROUNDS_MIN, SPREAD_MAX, ratio_text, summary, table
 
 METHOD = (
     "Records have a JSON value of about 70 to 230 bytes, a key and two headers. Clients and brokers share the"
@@ -27,7 +27,8 @@ METHOD = (
     " kind of interval. CPU is the user and system time of the broker and its child processes, without the"
     " JVM's compiler threads.",
     f"A case gets up to {ROUNDS} rounds within a fixed time. A slow case, such as one that creates a topic or"
-    f" starts clients in every round, gets fewer, down to {ROUNDS_MIN}. Where a section has fewer than"
+    f" starts clients in every round, gets fewer, down to {ROUNDS_MIN}. It gets further rounds while half of"
+    f" a ratio's interval is wider than {SPREAD_MAX:.0%} of the ratio. Where a section has fewer than"
     f" {ROUNDS_MIN} rounds, the interval is only their range, and is less certain than {CONFIDENCE:.0%}.",
     "The sections before Sustained load run in this page's order, without restarting either broker. Before"
     " each case Barnabas gets one warm-up run, and Apache Kafka runs the case until its JIT compiler has used"

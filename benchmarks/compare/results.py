@@ -70,6 +70,11 @@ class Results:
     def is_warm(self, **where: str) -> bool:
         return all(self.select("flat", **where))
 
+    def is_precise(self, metrics: Collection[str], **where: str) -> bool:
+        """Whether each ratio that a case has is certain enough to decide a target."""
+        ratios = (self.paired_ratio(metric, **where) for metric in metrics)
+        return all(found.is_precise for found in ratios if found)
+
     def ratio(self, metric: str, **where: str) -> float | None:
         """Return the median of `paired_ratio`."""
         found = self.paired_ratio(metric, **where)

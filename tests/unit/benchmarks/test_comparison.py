@@ -209,6 +209,21 @@ def test_slow_cases_get_fewer_rounds_on_both_brokers(monkeypatch, results, round
     assert [len(results.rounds("rate", server=name)) for name in (OURS, PEER)] == [count, count]
 
 
+@pytest.mark.parametrize(("first", "count"), [([], 6), ([9], 9), ([9, 9], 12), ([1, 9] * 10, 21)])
+def test_a_slow_case_goes_on_until_its_interval_is_useful(results, first, count):
+    rates = {OURS: first + [1] * 21, PEER: [1] * 21}
+
+    @contextmanager
+    def case(broker):
+        yield lambda seconds: {"rate": rates[broker.name].pop(0)}
+
+    workload = Workload(title="", method="", metrics={"rate": ""}, cases={"one": case}, rounds_s=0)
+    brokers = [SimpleNamespace(name=name, pid=os.getpid()) for name in (OURS, PEER)]
+    results.add(workload="any", case="one", server=PEER, warm_up=[0])
+    Comparison(results, 21, 0.5, 0, True).run("any", workload, brokers)
+    assert results.round_count(workload="any", case="one") == count
+
+
 def test_only_the_default_number_of_rounds_depends_on_time():
     assert [parse(words).is_timed for words in ([], ["--rounds=21"], ["--quick"])] == [True, False, False]
 
