@@ -216,6 +216,35 @@ def test_f48_a_small_recent_batch_is_checked_when_it_is_loaded(served: Served) -
     assert served.read("small") == (b"", ErrorCode.CORRUPT_MESSAGE)
 
 
+@pytest.mark.parametrize("flipped", range(3))
+def test_f48_a_loaded_batch_among_cached_ones_of_other_partitions_is_checked(
+    served: Served, flipped: int
+) -> None:
+    topic = f"among-{flipped}"
+    request = fetch_request(topic, 0)
+    request.topics[0].partitions = [fetch_request(topic, 0, one).topics[0].partitions[0] for one in range(3)]
+    paths = [served.data / f"{topic}-{one}" / f"{0:020d}.log" for one in range(3)]
+    with served.connect() as wire:
+        wire.make_topic(topic, 3)
+        assert not any(wire.produce(topic, build_batch([TRUE]), one).error_code for one in range(3))
+
+    def fetch() -> list[tuple[bytes, int]]:
+        with served.connect() as wire:
+            found = wire.ask(request, 12).responses[0].partitions
+        return [(bytes(one.records or b""), one.error_code) for one in found]
+
+    expected = [(path.read_bytes(), 0) for path in paths]
+    assert fetch() == expected
+    evict(paths[flipped])
+    assert fetch() == expected
+    flip_payment(paths[flipped])
+    evict(paths[flipped])
+    expected[flipped] = b"", ErrorCode.CORRUPT_MESSAGE
+    with suppress(ClosedError, ConnectionError):  # as for any corruption that is found while sending
+        assert fetch() == expected
+    assert fetch() == expected
+
+
 def test_f48_bytes_that_are_evicted_while_their_response_is_sent_are_checked(served: Served) -> None:
     with served.connect() as wire:
         wire.make_topic("slow")

@@ -41,8 +41,12 @@ static inline Write *previous_write(Write *write) { return write->follows ? writ
 /* Does all writes with one system call per segment, or takes all back and returns false. */
 bool write_all(Write *writes, Py_ssize_t count);
 
-/* Reads from a segment's open file unless that would wait for the disk. Returns whether all bytes came. */
+/* Reads from a segment's open file unless that would wait for the disk. Returns whether all bytes came.
+ * They are from the page cache only if `blocks_read` has not changed, which the caller must check. */
 bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size);
+
+/* Ends the trust in a segment's bytes (F48). */
+void note_miss(PyObject *segment);
 
 /* append.c */
 

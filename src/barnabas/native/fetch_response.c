@@ -9,12 +9,18 @@ typedef struct {
     Writer out;
     PyObject *parts;
     int64_t copy_below, copy_bytes_left, copied_bytes, copies;
+    long blocks; /* `blocks_read` before the first copy */
 } Encoder;
 
+static bool is_small(const Encoder *e, const Fetched *f) {
+    return f->is_recent && f->length > 0 && f->length < e->copy_below;
+}
+
 static bool copy_records(Encoder *e, const Fetched *f) {
-    if (!f->is_recent || f->length >= e->copy_below || f->length > e->copy_bytes_left) return false;
+    if (!is_small(e, f) || f->length > e->copy_bytes_left) return false;
     char *room = extend(&e->out, f->length);
     if (!room) return false;
+    if (!e->copies) e->blocks = blocks_read();
     if (!read_cached(f->segment, f->start, room, f->length)) {
         e->out.size -= f->length;
         return false;
@@ -98,10 +104,12 @@ void release_slices(PyObject *parts) {
     PyErr_Restore(type, value, traceback);
 }
 
-PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, Py_ssize_t count) {
-    Encoder e = {response, {.compact = response->version >= FIRST_FLEXIBLE}, PyList_New(0), 0, 0, 0, 0};
+/* Counting blocks costs as much as a small read, so it is done once for all copies. If a block was loaded, any of
+ * them may be from the disk. The response is then encoded again with slices, which are verified before sending. */
+static PyObject *encode(const FetchResponse *response, const Fetched *fetched, Py_ssize_t count, bool may_copy) {
+    Encoder e = {.response = response, .out.compact = response->version >= FIRST_FLEXIBLE, .parts = PyList_New(0)};
     if (!e.parts) return NULL;
-    if (response->traffic != Py_None) e.copy_below = INT(response->traffic, zero_copy_min_bytes);
+    if (may_copy && response->traffic != Py_None) e.copy_below = INT(response->traffic, zero_copy_min_bytes);
     e.copy_bytes_left = INT(response->grants, copy_bytes_max);
     put_int(&e.out, 4, response->correlation_id);
     put_no_tags(&e.out);
@@ -114,10 +122,16 @@ PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, 
     put_no_tags(&e.out);
     append_new(e.parts, take_bytes(&e.out));
     PyMem_Free(e.out.bytes);
-    if (e.copies) count_copies(&e);
-    if (PyErr_Occurred()) {
-        release_slices(e.parts);
-        Py_CLEAR(e.parts);
-    }
-    return e.parts;
+    bool has_loaded = e.copies && blocks_read() != e.blocks;
+    if (e.copies && !has_loaded) count_copies(&e);
+    for (const Fetched *f = fetched; has_loaded && f < fetched + count; f++)
+        if (is_small(&e, f)) note_miss(f->segment);
+    if (!has_loaded && !PyErr_Occurred()) return e.parts;
+    release_slices(e.parts);
+    Py_DECREF(e.parts);
+    return PyErr_Occurred() ? NULL : encode(response, fetched, count, false);
+}
+
+PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, Py_ssize_t count) {
+    return encode(response, fetched, count, true);
 }

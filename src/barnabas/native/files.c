@@ -127,6 +127,8 @@ bool write_all(Write *writes, Py_ssize_t count) {
     return true;
 }
 
+void note_miss(PyObject *segment) { Py_XDECREF(CALL(SLOT(segment, verified), "forget", NULL)); }
+
 bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) {
     int64_t count = -1;
 #ifndef _WIN32
@@ -135,7 +137,7 @@ bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) 
     int fd = (int)INT(descriptor, fd);
     if (IS_TRUE(file, _can_refuse)) {
 #ifdef __linux__
-        count = read_resident(fd, into, size, position);
+        count = read_at_once(fd, into, size, position);
 #endif
     } else {
         Py_BEGIN_ALLOW_THREADS
@@ -143,7 +145,7 @@ bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) 
         Py_END_ALLOW_THREADS
     }
     Py_DECREF(descriptor);
-    if (count != size) Py_XDECREF(CALL(SLOT(segment, _leased), "missed", NULL));
+    if (count != size) note_miss(segment);
 #else
     (void)segment, (void)position, (void)into;
 #endif

@@ -57,7 +57,9 @@ static bool scan(PyObject *segment, int64_t offset, int64_t indexed_offset, Foun
     int64_t end = INT(segment, size), indexed = found->position;
     for (int reads = 0; reads < WINDOWS_MAX && found->position + BATCH_HEADER_BYTES <= end; reads++) {
         int64_t start = found->position, size = Py_MIN(WINDOW_BYTES, end - start);
+        long blocks = blocks_read();
         if (!read_cached(segment, start, window, size)) return false;
+        if (blocks_read() != blocks) return note_miss(segment), false;
         while (found->position - start + HEAD_BYTES <= size && found->position + BATCH_HEADER_BYTES <= end) {
             Reader r = {{window + (found->position - start), window + size}, false, false};
             int64_t base_offset = get_int(&r, 8);

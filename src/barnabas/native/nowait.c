@@ -11,15 +11,18 @@
 /* Not every C library declares RWF_NOWAIT. */
 enum { READ_NOWAIT = 8 };
 
-static long blocks_read() {
+long blocks_read() {
     struct rusage usage;
     return getrusage(RUSAGE_THREAD, &usage) == 0 ? usage.ru_inblock : 0;
 }
 
-long read_resident(int fd, void *into, size_t size, long long position) {
+long read_at_once(int fd, void *into, size_t size, long long position) {
     struct iovec part = {into, size};
-    long before = blocks_read();
-    long count = syscall(SYS_preadv2, (long)fd, &part, 1L, (long)position, (long)(position >> 32), READ_NOWAIT);
+    return syscall(SYS_preadv2, (long)fd, &part, 1L, (long)position, (long)(position >> 32), READ_NOWAIT);
+}
+
+long read_resident(int fd, void *into, size_t size, long long position) {
+    long before = blocks_read(), count = read_at_once(fd, into, size, position);
     if (count <= 0 || blocks_read() == before) return count;
     errno = EAGAIN;
     return -1;
@@ -39,4 +42,6 @@ PyObject *read_nowait(PyObject *, PyObject *args) {
     PyBuffer_Release(&buffer);
     return result;
 }
+#else
+long blocks_read() { return 0; }
 #endif

@@ -63,6 +63,12 @@ static inline bool append_new(PyObject *list, PyObject *item) {
     return ok;
 }
 
+/* How many blocks this thread has loaded from the disk; always 0 except on Linux. */
+long blocks_read();
+
+/* Like pread, but fails with EAGAIN instead of waiting. A fast disk can still deliver in time. Linux only. */
+long read_at_once(int fd, void *into, size_t size, long long position);
+
 /* Like pread, but fails with EAGAIN if it needed the disk. Linux only. */
 long read_resident(int fd, void *into, size_t size, long long position);
 
