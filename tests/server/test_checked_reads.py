@@ -1,6 +1,7 @@
 """With default settings, a bit that flips on the disk never reaches a consumer (F48)."""
 
 import os
+import uuid
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from barnabas.net.output import BULK_TURN_BYTES, COPY_ALL, OutputQueue, Progress
 from barnabas.net.output_counters import OutputCounters
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.system.disk import OsDisk, OsFile
+from barnabas.system.features import RWF_NOWAIT
 from barnabas.system.page_cache import PageCache
 from barnabas.system.region import FileSlice
 from barnabas.system.worker import run_inline
@@ -217,14 +219,15 @@ def test_f48_a_small_recent_batch_is_checked_when_it_is_loaded(served: Served) -
 
 
 @pytest.mark.parametrize("flipped", range(3))
+@pytest.mark.parametrize("nowait", [RWF_NOWAIT, 0], ids=["the read may fail", "the read always succeeds"])
 def test_f48_a_loaded_batch_among_cached_ones_of_other_partitions_is_checked(
-    served: Served, flipped: int
+    served: Served, flipped: int, nowait: int
 ) -> None:
-    topic = f"among-{flipped}"
+    topic = f"among-{uuid.uuid4()}"
     request = fetch_request(topic, 0)
     request.topics[0].partitions = [fetch_request(topic, 0, one).topics[0].partitions[0] for one in range(3)]
     paths = [served.data / f"{topic}-{one}" / f"{0:020d}.log" for one in range(3)]
-    with served.connect() as wire:
+    with served.connect() as wire, patch("barnabas.system.disk.RWF_NOWAIT", nowait):
         wire.make_topic(topic, 3)
         assert not any(wire.produce(topic, build_batch([TRUE]), one).error_code for one in range(3))
 
