@@ -321,10 +321,11 @@ def promtool() -> str:
 
 
 def chromium() -> str:
-    for name in ("chromium", "chromium-browser", "google-chrome"):
+    """Return a Chromium. The headless shell needs less than half the CPU time, as it opens no windows."""
+    for name in ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"):
         if found := shutil.which(name):
             return found
-    raise ToolchainMissingError("there is no chromium (Debian, as root: apt-get install chromium)")
+    raise ToolchainMissingError("there is no Chromium (Debian: apt-get install chromium-headless-shell)")
 
 
 def has_header(name: str) -> bool:

@@ -61,7 +61,7 @@ DEBIAN_PACKAGES = {
     "ss": "iproute2",
     "nft": "nftables",
     "lowntfs-3g": "ntfs-3g",
-    "chromium": "chromium",
+    "chromium-headless-shell": "chromium-headless-shell",
     "g++": "g++",
     "make": "make",
     "pkg-config": "pkg-config",
@@ -142,7 +142,7 @@ TOOLCHAINS = (
     ),
     Toolchain("MIT Kerberos and python-gssapi", ("kerberos",), prepare=kerberos.packages),
     Toolchain("Prometheus", ("console/test_dashboard.py",), prepare=console.prometheus),
-    Toolchain("Chromium and axe-core", ("console",), ("chromium",), console.axe_source),
+    Toolchain("Chromium and axe-core", ("console",), ("chromium-headless-shell",), console.axe_source),
     Toolchain(
         "kafkajs",
         ("interop", "security/test_clients.py", "diagnosis", "testing/test_entry_points.py"),
